@@ -41,7 +41,7 @@ help help-all:
 	@[ $@ = help-all ] || printf '\nmake help-all also lists the slow tests, the benchmarks and the steps of a release.\n'
 
 node:
-	@command -v node >/dev/null || { echo 'Node.js is missing: install version 20.19 or later from https://nodejs.org' >&2; exit 1; }
+	@command -v node >/dev/null || { echo 'Node.js is missing: install version 26 or later from https://nodejs.org' >&2; exit 1; }
 	@node scripts/compile/check-node.cjs
 
 install: $(INSTALLED) ### install the dependencies named in package-lock.json, unless they are there

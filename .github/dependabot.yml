@@ -1,5 +1,4 @@
-# Each group arrives as one pull request a week. New major versions are taken by hand, because many need a newer
-# Node.js; `.ci/release newest-libraries` tests those that users bring themselves.
+# Each group arrives as one pull request a week. New major versions are taken by hand.
 version: 2
 updates:
   - package-ecosystem: npm
@@ -15,12 +14,6 @@ updates:
       - dependency-name: '*'
         update-types: [version-update:semver-major]
       - dependency-name: '@holdfast/*'
-      # Version 2.3 needs Node.js 22.
-      - dependency-name: '@connectrpc/*'
-        update-types: [version-update:semver-minor]
-      # The OpenTelemetry SDKs for Node.js 20 accept no API from 1.10 on.
-      - dependency-name: '@opentelemetry/api'
-        update-types: [version-update:semver-minor]
       # Version 4 cannot be loaded from CommonJS, and refuses lone surrogates, which stored fingerprints may contain.
       - dependency-name: canonicalize
 
@@ -46,14 +39,12 @@ updates:
       - dependency-name: '*'
         update-types: [version-update:semver-major]
       - dependency-name: holdfast:*
-      # Later versions need Java 21.
-      - dependency-name: com.google.errorprone:error_prone_core
 
   - package-ecosystem: pip
     directory: /sdks/python
     schedule:
       interval: weekly
-    # The SDK's lower bounds are the versions of Debian 12, and must not rise with every release.
+    # The SDK's lower bounds must not rise with every release.
     versioning-strategy: increase-if-necessary
 
   - package-ecosystem: github-actions

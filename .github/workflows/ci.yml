@@ -14,8 +14,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        # The oldest supported Node.js on Debian 12, and that of the image on Debian 13.
-        image: ['node:20-bookworm', 'node:24-trixie']
+        image: ['node:26-bookworm', 'node:26-trixie']
     uses: ./.github/workflows/list.yml
     with:
       list: merge

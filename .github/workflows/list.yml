@@ -5,7 +5,7 @@ on:
   workflow_call:
     inputs:
       list: { type: string, required: true }
-      image: { type: string, default: 'node:20-bookworm' }
+      image: { type: string, default: 'node:26-bookworm' }
 
 permissions:
   contents: read
@@ -45,9 +45,8 @@ jobs:
           fetch-depth: 0
           persist-credentials: false
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      # The merge list must also pass with Debian's programs alone.
-      - if: inputs.list != 'merge'
-        uses: mamba-org/setup-micromamba@v2
+      # Debian's Python and Java are too old.
+      - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
       - name: Cache the builds of Go and of releases, and Maven's downloads

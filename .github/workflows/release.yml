@@ -33,7 +33,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-node@v6
         with:
-          node-version: 24
+          node-version: 26
           package-manager-cache: false
       - run: make release
       - uses: actions/upload-artifact@v6
@@ -59,7 +59,7 @@ jobs:
       # Trusted publishing needs npm 11.5.1 or later.
       - uses: actions/setup-node@v6
         with:
-          node-version: 24
+          node-version: 26
           package-manager-cache: false
       - uses: actions/download-artifact@v6
         with:

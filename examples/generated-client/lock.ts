@@ -77,7 +77,7 @@ export class LockClient {
     };
     const extend: Send<v1.ExtendResponse> = (stub, ...rest) => stub.extend(v1.ExtendRequest.create(id), ...rest);
     const keepExtending = async (answer: v1.ExtendResponse & { sentAt: number }): Promise<void> => {
-      for (let latest = answer; isHeld(); ) {
+      for (let latest = answer; isHeld();) {
         deadline = latest.sentAt + Number(latest.validMs) - marginMs; // rule 5
         isRevoked ||= latest.revokeRequested;
         clearTimeout(timer);

@@ -1,6 +1,6 @@
 # The Holdfast server and the holdfast command. Build from the repository root:
 #   docker build --file ops/docker/Dockerfile --tag holdfast .
-ARG BASE_IMAGE=docker.io/library/node:24-bookworm-slim
+ARG BASE_IMAGE=docker.io/library/node:26-bookworm-slim
 
 # Every command runs on the builder's architecture, so an image for another one needs no emulator.
 FROM --platform=$BUILDPLATFORM $BASE_IMAGE AS build

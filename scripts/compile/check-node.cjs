@@ -11,7 +11,7 @@ var mine = parts(have);
 var difference = mine[0] - low[0] || mine[1] - low[1] || mine[2] - low[2];
 if (difference < 0) {
   console.error(
-    'Node.js ' + have + ' is too old: install version ' + wanted + ' or later, for example with `nvm install 24`',
+    'Node.js ' + have + ' is too old: install version ' + wanted + ' or later, for example with `nvm install 26`',
   );
   process.exit(1);
 }

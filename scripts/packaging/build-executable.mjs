@@ -4,21 +4,13 @@ import { execFileSync } from 'node:child_process';
 import * as fs from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join, resolve } from 'node:path';
-import { inject } from 'postject';
 import { bundleCli, licenceOf } from './bundle.mjs';
 
 const ROOT = join(import.meta.dirname, '../..');
 const [folderArgument, architecture = process.arch, runtime = process.execPath] = process.argv.slice(2);
-/** The marker that tells Node.js to run the embedded program. */
-const FUSE = 'NODE_SEA_FUSE_fce680ab2cc467b6e072b8b5df1996b2';
 
-const [major, minor] = process.versions.node.split('.').map(Number);
-// Earlier versions silently ignore `execArgvExtension`.
-const isTooOld = major < 24 || (major === 24 && minor < 7);
-if (isTooOld || process.platform !== 'linux' || String(process.config.variables.node_shared) === 'true') {
-  throw new Error(
-    'unsuitable Node.js: the executable needs a self-contained 24.7 or later for Linux, as from nodejs.org',
-  );
+if (process.platform !== 'linux' || String(process.config.variables.node_shared) === 'true') {
+  throw new Error('unsuitable Node.js: the executable needs a self-contained build for Linux, as from nodejs.org');
 }
 
 function nodeLicence() {
@@ -31,17 +23,18 @@ function nodeLicence() {
 const readJson = (path) => JSON.parse(fs.readFileSync(path, 'utf8'));
 const work = fs.mkdtempSync(join(tmpdir(), 'holdfast-executable-'));
 try {
-  const [main, output, config, executable] = ['main.cjs', 'blob', 'sea.json', 'holdfast'].map((name) =>
-    join(work, name),
-  );
+  const [main, config, output] = ['main.cjs', 'sea.json', 'holdfast'].map((name) => join(work, name));
   const licences = await bundleCli('main.js', main);
   // NODE_OPTIONS is meant for the command that `holdfast` runs.
-  const settings = { main, output, disableExperimentalSEAWarning: true, execArgvExtension: 'none' };
+  const settings = {
+    main,
+    output,
+    executable: runtime,
+    disableExperimentalSEAWarning: true,
+    execArgvExtension: 'none',
+  };
   fs.writeFileSync(config, JSON.stringify(settings));
-  execFileSync(process.execPath, ['--experimental-sea-config', config], { stdio: ['ignore', 'ignore', 'pipe'] });
-  fs.copyFileSync(runtime, executable);
-  fs.chmodSync(executable, 0o755);
-  await inject(executable, 'NODE_SEA_BLOB', fs.readFileSync(output), { sentinelFuse: FUSE });
+  execFileSync(process.execPath, ['--build-sea', config], { stdio: ['ignore', 'ignore', 'pipe'] });
 
   fs.copyFileSync(join(ROOT, 'LICENSE'), join(work, 'LICENSE'));
   fs.writeFileSync(join(work, 'THIRD-PARTY-LICENSES'), [nodeLicence(), ...licences].join('\n'));

@@ -247,7 +247,7 @@ describe('packages', () => {
     expect([...new Set(packages)]).to.have.members(['@holdfast/client', '@holdfast/server', '@holdfast/testing']);
   });
 
-  // Jest, and Node.js before 20.19, have no `require` for ES modules.
+  // Jest has no `require` for ES modules.
   const COMMONJS = ['--no-experimental-require-module'];
 
   it('client: exports the same error classes to require and import', async () => {

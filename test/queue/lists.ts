@@ -186,7 +186,7 @@ export const LISTS: Readonly<Record<'merge' | 'nightly' | 'release', Readonly<Re
       reads: MANUAL,
     },
     'newest-node': { command: 'use newest-node; queue', tests: [part('unit/wire/*')], reads: MANUAL },
-    'newest-libraries': { command: 'scripts/checks/test-newest-libraries', readsRegistry: true },
+    'older-libraries': { command: 'scripts/checks/test-older-libraries', readsRegistry: true },
     model: { command: 'make model', reads: ['test/simulation/model/'] },
   },
 };

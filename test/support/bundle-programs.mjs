@@ -34,7 +34,7 @@ const COMMON = {
   outdir: OUTPUT,
   bundle: true,
   platform: 'node',
-  target: 'node20',
+  target: 'node26',
   external: NOT_BUNDLED,
   logLevel: 'warning',
 };

@@ -94,7 +94,7 @@ export class Child {
   /** Sends a message over the channel, or without one as a line of JSON to the input. */
   send(message: object): void {
     if (this.process.stdin === null) this.process.send(message);
-    // The readline of Node.js 24 also ends a line at these two separators.
+    // The readline of Node.js also ends a line at these two separators.
     else
       this.process.stdin.write(
         `${JSON.stringify(message).replaceAll('\u2028', '\\u2028').replaceAll('\u2029', '\\u2029')}\n`,

@@ -1,5 +1,4 @@
-// Runs a script with the V8 code cache of an earlier process. Node.js has a built-in compile cache only from version
-// 22.
+// Runs a script with the V8 code cache of an earlier process.
 const { readFileSync, renameSync, writeFileSync } = require('node:fs');
 const { dirname } = require('node:path');
 const { pathToFileURL } = require('node:url');

@@ -60,7 +60,7 @@ function headline(reason: unknown): string {
 
 /** Forces an exit if open handles keep the process alive, and lists them. */
 function exitSoon(): void {
-  // All handles are closed. Exit explicitly, because Node.js 20 can spin forever in its final cleanup on a message to a
+  // All handles are closed. Exit explicitly, because the final cleanup of Node.js can spin forever on a message to a
   // killed child.
   process.once('beforeExit', () => process.exit());
   const timer = setTimeout(() => {

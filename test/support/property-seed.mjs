@@ -1,4 +1,4 @@
 // Makes property tests repeatable. Set PROPERTY_SEED to try other inputs.
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 
 fc.configureGlobal({ seed: Number(process.env['PROPERTY_SEED'] ?? 1) });

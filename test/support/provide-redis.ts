@@ -3,8 +3,7 @@ import { requireTools } from './tools.js';
 
 /** Whether Redis is available, with the reason and remedy if not. */
 export type RedisPresence =
-  | { readonly kind: 'present'; readonly version: string }
-  | { readonly kind: 'missing'; readonly why: string };
+  { readonly kind: 'present'; readonly version: string } | { readonly kind: 'missing'; readonly why: string };
 
 /** Puts `redis-server` on the PATH, or throws. */
 export function requireRedis(): void {

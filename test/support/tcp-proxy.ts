@@ -138,7 +138,7 @@ export class TcpProxy {
     const flow = new Flow(from, to, direction, this.#treatments[direction], memory);
     this.#flows.add(flow);
     from.setNoDelay(true);
-    from.on('data', (bytes) => flow.take(bytes));
+    from.on('data', (bytes: Buffer) => flow.take(bytes));
     from.on('error', () => to.destroy());
     from.on('close', () => {
       this.#flows.delete(flow);

@@ -15,7 +15,7 @@ export class VirtualClock extends ManualClock {
 
   /** Ends turns until promises and turn-end callbacks have settled. */
   async settle(): Promise<void> {
-    for (let idle = 0; idle < 3; ) {
+    for (let idle = 0; idle < 3;) {
       await new Promise<void>((resolve) => setImmediate(resolve));
       const due = this.takeTurnEnds();
       idle = due.length === 0 ? idle + 1 : 0;

@@ -3,7 +3,7 @@
  * Checks the Node.js version before loading code that an old version cannot parse. This file must have no static
  * imports and no syntax newer than ES modules.
  */
-const MINIMUM_NODE = '20.19.0';
+const MINIMUM_NODE = '26.0.0';
 
 function isOlder(version: string, minimum: string): boolean {
   const have = version.split('.').map(Number);
@@ -17,7 +17,7 @@ function isOlder(version: string, minimum: string): boolean {
 
 if (isOlder(process.versions.node, MINIMUM_NODE)) {
   process.stderr.write(
-    `holdfast: Node.js ${process.versions.node} is too old: install ${MINIMUM_NODE} or later, for example with: nvm install 24\n`,
+    `holdfast: Node.js ${process.versions.node} is too old: install ${MINIMUM_NODE} or later, for example with: nvm install 26\n`,
   );
   process.exitCode = 70;
 } else {

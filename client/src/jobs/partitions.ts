@@ -325,7 +325,7 @@ class PartitionWorker {
     const { retryDelayMs = DEFAULT_RETRY_MS } = options;
     const { signal } = lease;
     // Reading `signal` again checks the lease against the clock.
-    for (let failures = 0; !lease.signal.aborted; ) {
+    for (let failures = 0; !lease.signal.aborted;) {
       const startMs = host.clock.nowMs();
       task.isInFunction = true;
       try {

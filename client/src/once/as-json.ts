@@ -1,5 +1,3 @@
-import { randomId } from '../runtime/system-random.js';
-
 /** Matches the source of a class with private fields, native or transpiled. */
 export const PRIVATE_FIELDS = /\bthis\.#|_classPrivateField|__private(?:Add|Get)/;
 
@@ -17,18 +15,16 @@ export type AsJson<T> = unknown extends T
 /** Serializes a value as JSON, and a `bigint` as an integer. Throws if that would lose data, as with a `Map`. */
 export function toJson(value: unknown): { readonly json: string | undefined; readonly hasBigint?: true } {
   if (value === undefined) return { json: undefined };
-  // `JSON.rawJSON` needs Node.js 21, so the digits pass through a string with a random mark.
-  let mark: string | undefined;
+  let hasBigint = false;
   const json = JSON.stringify(value, function (this: Record<string, unknown>, name, member: unknown) {
     // `member` is the result of `toJSON`, which a `Buffer` has.
     if (typeof member === 'object' && ArrayBuffer.isView(this[name])) warnOfBytes();
     if (typeof member === 'object' && member !== null && !isHollow(member)) warnOfPrivateFields(member);
     if (typeof member !== 'bigint') return refuseLoss(name, member);
-    mark ??= randomId();
-    return `${mark}${member}`;
+    hasBigint = true;
+    return JSON.rawJSON(String(member));
   });
-  if (mark === undefined) return { json };
-  return { json: json.replace(new RegExp(`"${mark}(-?\\d+)"`, 'g'), '$1'), hasBigint: true };
+  return hasBigint ? { json, hasBigint } : { json };
 }
 
 let hasWarnedOfBytes = false;

@@ -1,5 +1,4 @@
 /** Reads JSON without rounding. Clients in other languages record numbers that a double cannot hold. */
-import { randomId } from '../runtime/system-random.js';
 
 /** A string, a number or whitespace of valid JSON. */
 const TOKEN = /"[^"\\]*(?:\\.[^"\\]*)*"|(-?\d[\d.eE+-]*)|\s+/g;
@@ -8,18 +7,10 @@ const PERHAPS_ROUNDED = /[\d.]{16}|\d[eE][+-]?\d{3}/;
 
 /** Parses JSON. A number that a double would change becomes a `bigint` if it is written as an integer, else a string. */
 export function parseExactly(json: string): unknown {
-  const rounded: unknown = JSON.parse(json);
-  if (!PERHAPS_ROUNDED.test(json)) return rounded;
-  // A reviver gets a number's source text only from Node.js 21 on, so such numbers become strings with a random mark.
-  const mark = randomId();
-  const marked = json.replace(TOKEN, (token, number?: string) =>
-    number === undefined || fitsDouble(number) ? token : `"${mark}${number}"`,
-  );
-  if (marked === json) return rounded;
-  return JSON.parse(marked, (_name, value: unknown) => {
-    if (typeof value !== 'string' || !value.startsWith(mark)) return value;
-    const number = value.slice(mark.length);
-    return /^-?\d+$/.test(number) ? BigInt(number) : number;
+  if (!PERHAPS_ROUNDED.test(json)) return JSON.parse(json);
+  return JSON.parse(json, (_name, value: unknown, { source }) => {
+    if (typeof value !== 'number' || source === undefined || fitsDouble(source)) return value;
+    return /^-?\d+$/.test(source) ? BigInt(source) : source;
   });
 }
 

@@ -144,7 +144,7 @@ export class ServerRecords implements IntentRecords {
     pageSize: number,
   ): Promise<readonly ServerIntent[]> {
     const query = { namespace, keyPrefix, unfinished: false, pageSize };
-    for (let pageToken = Buffer.from(`${namespace}\0${afterKey}`).toString('base64url'); ; ) {
+    for (let pageToken = Buffer.from(`${namespace}\0${afterKey}`).toString('base64url'); ;) {
       const page = await this.#withRetries((calls, deadline) => calls.list({ ...query, pageToken }, deadline));
       if (page.intents.length > 0 || page.nextPageToken === '') return page.intents;
       pageToken = page.nextPageToken;

@@ -23,7 +23,7 @@ export class SystemClock implements Clock {
   }
 
   after(delayMs: number, callback: () => void): Timer {
-    // Node.js 24 prints a warning for a negative delay.
+    // Node.js prints a warning for a negative delay.
     const wholeMs = Math.min(Math.max(0, Math.ceil(delayMs)), MAX_DELAY_MS);
     const timer = inOwnContext(() => setTimeout(callback, wholeMs).unref());
     return { cancel: () => clearTimeout(timer) };

@@ -33,8 +33,7 @@ export interface SessionOptions {
 
 /** The pending operation that a reply belongs to. */
 export type Reply =
-  | { readonly kind: 'release'; readonly request: SentRequest }
-  | { readonly kind: 'extend'; readonly lease: HeldLease };
+  { readonly kind: 'release'; readonly request: SentRequest } | { readonly kind: 'extend'; readonly lease: HeldLease };
 
 /** Defaults until a server reports its own values. */
 const FIRST_INTERVAL_MS = 5_000;

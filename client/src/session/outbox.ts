@@ -125,7 +125,7 @@ export class Outbox {
 
   #write(frames: readonly ClientFrame[]): void {
     const at = { monotonicMs: this.clock.nowMs(), wallMs: this.clock.wallMs() };
-    for (let begin = 0; begin < frames.length; ) {
+    for (let begin = 0; begin < frames.length;) {
       const end = this.#messageEnd(frames, begin);
       const message = begin === 0 && end === frames.length ? frames : frames.slice(begin, end);
       this.sendTimes.sent(idAt(frames, begin), idAt(frames, end - 1), at);

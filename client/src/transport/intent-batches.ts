@@ -45,7 +45,7 @@ export class IntentBatches {
   #sendAll(): void {
     const entries = this.#entries;
     this.#entries = [];
-    for (let start = 0; start < entries.length; ) {
+    for (let start = 0; start < entries.length;) {
       let [end, bytes] = [start, 0];
       do {
         bytes += entries[end]?.bytes ?? 0;

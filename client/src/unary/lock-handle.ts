@@ -365,7 +365,7 @@ export class LockHandle implements AsyncDisposable {
 
   async #keepAlive(done: AbortSignal, stalls: Stalls): Promise<void> {
     const { runtime } = this.#host;
-    for (let startMs = runtime.nowMs(); this.remainingMs() > 0; ) {
+    for (let startMs = runtime.nowMs(); this.remainingMs() > 0;) {
       // In a process that works in synchronous steps, both the timer and the answer will be late, so extend sooner.
       const isBusy = stalls.longestMs(startMs, this.#validMs) > 0;
       startMs = runtime.nowMs();

@@ -55,7 +55,7 @@ export class ServerRotation<Server> {
     const { runtime } = this;
     const beganMs = runtime.nowMs();
     const untilMs = beganMs + withinMs;
-    for (let failures = 0; ; ) {
+    for (let failures = 0; ;) {
       if (signal?.aborted) throw abortReason(signal);
       const [index, startMs] = [this.#current, runtime.nowMs()];
       try {

@@ -108,7 +108,7 @@ async function search(
     [name, clientName, value].some((field) => field?.toLowerCase().includes(text));
   const leases: Lease[] = [];
   const unanswered = new Set<string>();
-  for (let [pageToken, searched] = [request.pageToken ?? '', 0]; ; ) {
+  for (let [pageToken, searched] = [request.pageToken ?? '', 0]; ;) {
     onProgress(searched);
     const startedAtMs = Date.now();
     const page = await readPage({ ...request, pageToken, pageSize: SEARCH_PAGE_SIZE }, signal);

@@ -118,8 +118,10 @@ function commandOption(name: OptionName, heading: string): Option {
 
 /** Formats a Commander error as one line, with a suggested flag if there is one and a pointer to `--help`. */
 function formatUsageError(parserError: string): string {
+  // A stray argument may be a URL with a password.
+  const withoutArguments = parserError.replace(/( but got \d+): .*/s, '$1');
   // Commander puts its spelling suggestion, if it has one, on the second line.
-  const [problem = '', guess = ''] = parserError.trim().split('\n');
+  const [problem = '', guess = ''] = withoutArguments.trim().split('\n');
   const what = problem.replace(/^error: /, '').replace(/\.$/, '');
   const hint = guess.replace(/^\(Did you mean (.*)\?\)$/, '; did you mean $1?');
   const see = hint === '' ? '; see' : ' See';

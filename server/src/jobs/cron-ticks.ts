@@ -126,7 +126,7 @@ class CronSchedule {
 
   /** Returns the first tick after a time, or with the direction -1 the last one before it. */
   findNearest(startMs: number, direction: 1 | -1): number {
-    for (let ms = startMs; ; ) {
+    for (let ms = startMs; ;) {
       const distances = this.#spansAround(ms).flatMap(({ fromMs, offsetMs, toMs }) => {
         const tickMs = this.#findLocal(Math.min(Math.max(ms, fromMs - 1), toMs) + offsetMs, direction) - offsetMs;
         return tickMs >= fromMs && tickMs < toMs ? [(tickMs - ms) * direction] : [];

@@ -67,7 +67,7 @@ function unchecked(subject: string, why: string, remedy: string): Symptom {
 async function* unknownOutcomes(parts: Parts): AsyncGenerator<readonly Symptom[]> {
   const { authorizer, clock, identity, leases, store } = parts;
   const ranges = authorizer.scope(identity, 'inspect')?.flatMap(keyRanges);
-  for (let query = UNFINISHED; ; ) {
+  for (let query = UNFINISHED; ;) {
     const { intents, next } = await (ranges ? listWithin(store, query, ranges) : store.list(query));
     const keys = intents.filter(({ key }) => parseTickKey(key) === undefined);
     const running = await Promise.all(keys.map((intent) => wasRunning(intent, leases, store)));

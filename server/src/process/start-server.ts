@@ -38,10 +38,7 @@ export async function startServer(options: ServerOptions = {}): Promise<Server> 
   // Imported lazily so that importing the package stays cheap.
   const { runServer } = await import('./running-server.js');
   const logger = await loggerFor(options, config);
-  let failed: (reason: Error) => void = () => undefined;
-  const failure = new Promise<Error>((resolve) => {
-    failed = resolve;
-  });
+  const { promise: failure, resolve: failed } = Promise.withResolvers<Error>();
   // The process outlives this server, so leftover timers must be cancelled at shutdown.
   const clock = new ServerClock(systemClock);
   let refusal: StartRefused | undefined;
@@ -62,10 +59,7 @@ export async function startServer(options: ServerOptions = {}): Promise<Server> 
   });
   let closing: Promise<void> | undefined;
   let reason: Error | undefined;
-  let ended: (reason: Error | undefined) => void = () => undefined;
-  const stopped = new Promise<Error | undefined>((resolve) => {
-    ended = resolve;
-  });
+  const { promise: stopped, resolve: ended } = Promise.withResolvers<Error | undefined>();
   const close = (drainTimeoutMs?: number): Promise<void> => {
     closing ??= running
       .drainAndStop(drainTimeoutMs)

@@ -75,9 +75,12 @@ async function tracingFor(
   // An empty variable counts as unset.
   const hasCollector = TRACE_ENDPOINTS.some((name) => (environment[name] ?? '').trim() !== '');
   if (isOff || !hasCollector || environment['OTEL_TRACES_EXPORTER']?.trim().toLowerCase() === 'none') return undefined;
-  const { otlpExporter, startTracing } = await import('./tracing.js');
-  const exporter = await otlpExporter(environment, (setting) => logger.log('trace_setting_ignored', setting));
-  return startTracing(serverId, exporter, environment, (cause) => logger.log('traces_lost', { cause }));
+  const [{ traceSettings }, { startTracing }] = await Promise.all([
+    import('./trace-settings.js'),
+    import('./tracing.js'),
+  ]);
+  const settings = await traceSettings(environment, (setting) => logger.log('trace_setting_ignored', setting));
+  return startTracing(serverId, settings, (cause) => logger.log('traces_lost', { cause }));
 }
 
 /** Implements the interface through which the lease logic (the core) reports: with metrics, the log and tracing. */

@@ -1,15 +1,10 @@
 import { defaultTextMapGetter, ROOT_CONTEXT, type Span, SpanKind, SpanStatusCode, trace } from '@opentelemetry/api';
 import { W3CTraceContextPropagator } from '@opentelemetry/core';
 import { detectResources, envDetector, resourceFromAttributes } from '@opentelemetry/resources';
-import {
-  BatchSpanProcessor,
-  type BufferConfig,
-  NodeTracerProvider,
-  type ReadableSpan,
-  type SpanExporter,
-} from '@opentelemetry/sdk-trace-node';
+import { BatchSpanProcessor, type ReadableSpan, type SpanExporter, TracerProvider } from '@opentelemetry/sdk-trace';
 import { type ResourceKey, resourceParts } from '../core/names.js';
 import type { AcquireSpan, TraceContext } from '../core/ports/index.js';
+import type { TraceSettings } from './trace-settings.js';
 
 /** Records a span for each acquire, with children for its store requests and their Redis nodes. */
 export interface Tracing {
@@ -26,46 +21,18 @@ export interface Tracing {
   abandonExports(): void;
 }
 
-const EXPORTERS = {
-  grpc: () => import('@opentelemetry/exporter-trace-otlp-grpc'),
-  'http/protobuf': () => import('@opentelemetry/exporter-trace-otlp-proto'),
-  'http/json': () => import('@opentelemetry/exporter-trace-otlp-http'),
-};
-const PROTOCOL_VARIABLES = ['OTEL_EXPORTER_OTLP_TRACES_PROTOCOL', 'OTEL_EXPORTER_OTLP_PROTOCOL'];
-
-/** Creates the OTLP exporter that the environment asks for. Like other SDKs, reports and ignores unknown values. */
-export async function otlpExporter(
-  environment: NodeJS.ProcessEnv,
-  onIgnored: (setting: { readonly variable: string; readonly value: string; readonly supported: string }) => void,
-): Promise<SpanExporter> {
-  const choice = (variable: string, supported: readonly string[]): string | undefined => {
-    const value = environment[variable]?.trim().toLowerCase() ?? '';
-    if (supported.includes(value)) return value;
-    if (value !== '') onIgnored({ variable, value, supported: supported.join(', ') });
-    return undefined;
-  };
-  // Called only to report an unsupported value.
-  choice('OTEL_TRACES_EXPORTER', ['otlp', 'none']);
-  const [specific, general] = PROTOCOL_VARIABLES.map((variable) => choice(variable, Object.keys(EXPORTERS)));
-  const { OTLPTraceExporter } = await EXPORTERS[(specific ?? general ?? 'http/json') as keyof typeof EXPORTERS]();
-  return new OTLPTraceExporter();
-}
-
-/**
- * Starts the OpenTelemetry SDK, which reads its sampler and limits from the `OTEL_*` variables. The provider is not
- * registered globally, so an application that embeds the server keeps its own.
- */
+/** Starts the OpenTelemetry SDK. It is not registered globally, so an application that embeds the server keeps its own. */
 export function startTracing(
   serverId: string,
-  exporter: SpanExporter,
-  environment: NodeJS.ProcessEnv = process.env,
+  { exporter, sampler, ...batching }: TraceSettings,
   onLoss: (cause: string) => void = () => undefined,
 ): Tracing {
   const delivery = new SpanDelivery(exporter, onLoss, () => performance.now());
   const defaults = resourceFromAttributes({ 'service.name': 'holdfast-server', 'service.instance.id': serverId });
-  const provider = new NodeTracerProvider({
+  const provider = new TracerProvider({
+    ...(sampler && { sampler }),
     resource: defaults.merge(detectResources({ detectors: [envDetector] })),
-    spanProcessors: [new BatchSpanProcessor(delivery, bufferSizes(environment))],
+    spanProcessors: [new BatchSpanProcessor({ ...batching, exporter: delivery })],
   });
   const tracer = provider.getTracer('holdfast');
   const propagator = new W3CTraceContextPropagator();
@@ -110,14 +77,6 @@ export function startTracing(
     },
     close: () => provider.shutdown(),
     abandonExports: () => delivery.abandon(),
-  };
-}
-
-/** Enlarges the span buffer unless the environment sets its size: a busy server fills the default of 2,048 in 50 ms. */
-function bufferSizes(environment: NodeJS.ProcessEnv): BufferConfig {
-  return {
-    ...(!environment['OTEL_BSP_MAX_QUEUE_SIZE'] && { maxQueueSize: 8_192 }),
-    ...(!environment['OTEL_BSP_MAX_EXPORT_BATCH_SIZE'] && { maxExportBatchSize: 1_024 }),
   };
 }
 

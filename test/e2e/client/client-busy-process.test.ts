@@ -11,7 +11,7 @@ const BUSY_MS = 400;
 const MOST_ATTEMPTS = 10;
 
 function compute(): void {
-  for (const untilMs = performance.now() + BUSY_MS; performance.now() < untilMs; );
+  for (const untilMs = performance.now() + BUSY_MS; performance.now() < untilMs;);
 }
 
 describe('a process with a blocked event loop', () => {

@@ -1,4 +1,4 @@
-import { cpSync, readFileSync, writeFileSync } from 'node:fs';
+import { cpSync, writeFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -38,8 +38,6 @@ const ORDERS = `create table orders (id int primary key, state text not null); i
   create table order_lines (id serial primary key, order_id int not null references orders)`;
 const INSERT_LINE = 'insert into order_lines (order_id) values (1)';
 const fileOf = (name: string): string => join(FOLDER, `with-${name.replace(/\W+/g, '-')}.ts`);
-const { dependencies } = JSON.parse(readFileSync(join(ROOT, 'test/e2e/examples/orms/package.json'), 'utf8'));
-const INSTALLED = Object.entries(LIBRARIES).filter(([, { onlyWith }]) => !onlyWith || onlyWith in dependencies);
 
 /** Each form must compile. An `any` would pass, but then the callback on `rows` would have an implicit `any` too. */
 const POOL_TYPES = `import type { Attempt } from '@holdfast/client';
@@ -73,7 +71,7 @@ async function install(): Promise<void> {
     cp package-lock.json node_modules/.installed-lock.json
     ${prisma} node_modules/.bin/prisma generate --no-hints`,
   );
-  for (const [name, { close, imports, mistakes, nested, open, transaction }] of INSTALLED) {
+  for (const [name, { close, imports, mistakes, nested, open, transaction }] of Object.entries(LIBRARIES)) {
     const [, , outside, inside] = TABLE.find((row) => row[1] === name) ?? [];
     writeFileSync(
       fileOf(name),
@@ -109,11 +107,11 @@ describe('the ORM guide', () => {
     await run(
       join(ROOT, 'node_modules/.bin/tsc'),
       ...flags.split(' '),
-      ...['pg', ...INSTALLED.map(([name]) => name)].map(fileOf),
+      ...['pg', ...Object.keys(LIBRARIES)].map(fileOf),
     );
   });
 
-  for (const [name, { mistakes, nested }] of INSTALLED) {
+  for (const [name, { mistakes, nested }] of Object.entries(LIBRARIES)) {
     describe(name, () => {
       let proxy: TcpProxy;
       let db: Connected;

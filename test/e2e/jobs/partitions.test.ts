@@ -39,7 +39,9 @@ for (const store of ['postgres', 'redis'] as const) {
           return (owners.size === 1_000 && sizes.size === workers && spread <= 1) || undefined;
         });
 
-      const leaves = await Promise.all(Array.from({ length: 20 }, (_, worker) => join(worker)));
+      const leaves: (() => Promise<void>)[] = await Promise.all(
+        Array.from({ length: 20 }, (_, worker) => join(worker)),
+      );
       await balanced(20);
       starts = 0;
       await leaves[3]?.();

@@ -177,7 +177,7 @@ describe('servers during a PostgreSQL failover', () => {
     await sql(old, 'drop database app with (force)', 'postgres');
     await refuses('does not exist');
     // The server advises the client to move, which it does at least every 3 s.
-    for (const endMs = performance.now() + 4_000; performance.now() < endMs; ) {
+    for (const endMs = performance.now() + 4_000; performance.now() < endMs;) {
       const codes = await Promise.all([1, 2].map(() => client.tryAcquire('job').catch(({ code }) => code)));
       expect(codes).to.deep.equal(['UNAVAILABLE', 'UNAVAILABLE']);
     }

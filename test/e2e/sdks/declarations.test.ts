@@ -68,7 +68,7 @@ describe('every SDK declares the schedule of a job with records:', () => {
     let latestMs = (await worker.next('held', name)).at;
     return {
       async runsOn(): Promise<void> {
-        for (const fromMs = Date.now(); latestMs < fromMs + 2_000; ) {
+        for (const fromMs = Date.now(); latestMs < fromMs + 2_000;) {
           const { at } = await within(LIMIT_MS, `a tick of ${name}`, worker.next('held', name));
           expect(at).to.be.above(latestMs);
           latestMs = at;

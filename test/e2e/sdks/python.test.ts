@@ -2,7 +2,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { basename, join } from 'node:path';
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { CertificateAuthority } from '#support/certificate-authority.js';
 import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { blocksOf, pageText } from '#support/markdown-blocks.js';
@@ -150,14 +150,14 @@ others = [Client().lock("a"), AsyncClient().lock("a"), Attempt, Lease, Watch]
       fc.constantFrom('\ud800', '\udc00', '\0', '\x85'),
     );
     const keys = [
-      ...fc.sample(fc.string({ unit, maxLength: 90, size: 'max' }), 300),
-      ...fc.sample(fc.string({ unit: 'grapheme', maxLength: 120, size: 'max' }), 300),
+      ...(await fc.sample(fc.string({ unit, maxLength: 90, size: 'max' }), 300)),
+      ...(await fc.sample(fc.string({ unit: 'grapheme', maxLength: 120, size: 'max' }), 300)),
       ...[249, 250, 256, 257].map((length) => 'k'.repeat(length)),
     ].filter((key) => key !== '');
     const wide = (count: number) => Object.fromEntries(Array.from({ length: count }, (_, index) => [index, index]));
     const values = [
-      ...fc.sample(fc.jsonValue({ stringUnit: 'binary' }), 1_000),
-      ...fc.sample(fc.double({ noNaN: true, noDefaultInfinity: true }), 1_000),
+      ...(await fc.sample(fc.jsonValue({ stringUnit: 'binary' }), 1_000)),
+      ...(await fc.sample(fc.double({ noNaN: true, noDefaultInfinity: true }), 1_000)),
       ...[1e21, 1e20, 1e-6, 1e-7, 0.000015, 5, keys, { '\uffff': 1, '😀': 2 }, wide(68), wide(69), wide(94)],
     ].filter((value) => value !== null);
     const program = `from holdfast._records.encoding import *

@@ -2,7 +2,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { type Client, WaitTimeoutError } from '@holdfast/client';
 import { fencedTransaction, installGuard } from '@holdfast/client/postgres';
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import pg from 'pg';
 import { awaitAll, eventually, PATIENCE_MS } from '#support/deadline.js';
 import { FeatureDeployment } from '#support/features/feature-deployment.js';
@@ -463,8 +463,8 @@ describe('every SDK, together with the others,', function () {
     it('derives the same stored keys and fingerprints', async () => {
       const wide = (count: number) => Object.fromEntries(Array.from({ length: count }, (_, index) => [index, index]));
       const fingerprints = [
-        ...fc.sample(fc.jsonValue({ stringUnit: 'binary' }), 30).filter((value) => value !== null),
-        fc.sample(fc.double({ noNaN: true, noDefaultInfinity: true }), 200),
+        ...(await fc.sample(fc.jsonValue({ stringUnit: 'binary' }), 30)).filter((value) => value !== null),
+        await fc.sample(fc.double({ noNaN: true, noDefaultInfinity: true }), 200),
         [1e21, 1e20, 1e-6, 1e-7, 0.000015, 5, '<&>"\\\b\f\n\r\t\x01\x7f\u2028'],
         ...[{}, { '\uffff': 1, '😀': 2, '': [] }, wide(68), wide(69), wide(94)],
       ];

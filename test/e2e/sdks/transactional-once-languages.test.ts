@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { RECORDS_SCHEMA } from '@holdfast/client/postgres';
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { awaitAll } from '#support/deadline.js';
 import { blocksOf, pageText } from '#support/markdown-blocks.js';
 import { sharedPostgres, type TestDatabase } from '#support/postgres/postgres-server.js';
@@ -118,8 +118,19 @@ describe('once in transactions of TypeScript, Python and Java', function () {
       const scalar = fc.oneof(text, fc.maxSafeInteger(), fc.boolean(), fc.constant(null));
       const object = fc.dictionary(text, fc.oneof(scalar, fc.array(scalar), fc.dictionary(text, scalar)));
       const wide = (count: number) => Object.fromEntries(Array.from({ length: count }, (_, index) => [index, index]));
-      const fingerprints = [...fc.sample(object, 30), {}, { '\uffff': 1, '😀': 2 }, wide(68), wide(69), wide(94)];
-      const suffixes = [...fc.sample(text, 25), '😀'.repeat(70), ...[256, 257].map((size) => 'k'.repeat(size - 5))];
+      const fingerprints = [
+        ...(await fc.sample(object, 30)),
+        {},
+        { '\uffff': 1, '😀': 2 },
+        wide(68),
+        wide(69),
+        wide(94),
+      ];
+      const suffixes = [
+        ...(await fc.sample(text, 25)),
+        '😀'.repeat(70),
+        ...[256, 257].map((size) => 'k'.repeat(size - 5)),
+      ];
       for (const [index, fingerprint] of fingerprints.entries()) {
         const key = `${first.slice(0, 2)}/${String(index).padStart(2)}${suffixes[index] ?? ''}`;
         const call = { fingerprint, work: [], result: { by: first, text: '😀\0' } };

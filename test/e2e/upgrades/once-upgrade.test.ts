@@ -3,7 +3,7 @@ import { createRequire } from 'node:module';
 import { type Client, idempotentHono } from '@holdfast/client';
 import { installRecords, type PooledClient, postgresOnce, postgresRecords } from '@holdfast/client/postgres';
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { Hono } from 'hono';
 import { errorOf, type Ledger, pay, startLedger } from '#support/postgres/ledger.js';
 import { describeWith, PREVIOUS_RELEASE, RELEASES, type Release, V0_2 } from '#support/releases.js';
@@ -77,7 +77,7 @@ describe('once beside clients of the previous release', () => {
 describeWith(V0_2, 'the fingerprints that 0.2.0 has stored', () => {
   const { parts, old, leased } = useLedgerOf(V0_2);
 
-  it('are computed identically for JSON and buffers', () => {
+  it('are computed identically for JSON and buffers', async () => {
     const { fingerprintOf } = createRequire(import.meta.url)(V0_2.file('client/dist/once/fingerprint.js'));
     const bytes = fc.uint8Array({ minLength: 1, size: 'medium' });
     const constants = fc.constantFrom(undefined, Buffer.of(), new Date(0), '\ud800');
@@ -88,7 +88,7 @@ describeWith(V0_2, 'the fingerprints that 0.2.0 has stored', () => {
       constants,
     );
     const values = fc.oneof(leaf, fc.array(leaf), fc.dictionary(fc.string(), leaf, { size: 'medium' }));
-    fc.assert(
+    await fc.assert(
       fc.property(values, (value) => new Fingerprint(value).text === fingerprintOf(value)),
       { numRuns: 300, examples: [[randomBytes(40_000)], [{ body: randomBytes(40_000) }]] },
     );

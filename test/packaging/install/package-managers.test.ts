@@ -1,10 +1,10 @@
 import { execFile } from 'node:child_process';
 import { mkdirSync, readdirSync, writeFileSync } from 'node:fs';
-import { delimiter, join } from 'node:path';
+import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { expect } from 'chai';
 import { ROOT } from '#support/project-root.js';
-import { artifact, runIn, suiteFolder } from './support/dist.js';
+import { artifact, suiteFolder } from './support/dist.js';
 
 const MANAGERS = {
   npm: ['npm', 'install'],
@@ -37,11 +37,7 @@ describe(`installing outside the checkout, on Node.js ${process.versions.node}`,
   // Yarn's shared cache keeps a clone of the repository, which it cannot update after a rebase.
   const env = { ...process.env, YARN_CACHE_FOLDER: join(folder, 'yarn-cache') };
   const run = async (cwd: string, [program = '', ...args]: readonly string[]): Promise<string> => {
-    // npm 12 does not run on Node.js 20.
-    const node = args.includes('npm@12.2.3')
-      ? (await runIn(ROOT, 'scripts/tools/conda-tools', 'node')) + delimiter
-      : '';
-    const options = { cwd, env: { ...env, PATH: node + process.env['PATH'] }, maxBuffer: 2 ** 26 };
+    const options = { cwd, env, maxBuffer: 2 ** 26 };
     return (await promisify(execFile)(program, args, options)).stdout;
   };
 

@@ -1,5 +1,6 @@
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
+import { propertyReport } from '#support/property-report.js';
 import { FuzzedInDirectory, FuzzedInMemory } from './fuzzed-embedded.js';
 import type { FuzzedStore, StoreChoice } from './fuzzed-store.js';
 import { PlayedRedlock } from './played-redlock.js';
@@ -77,7 +78,7 @@ async function explore(
   seed = SEED,
 ): Promise<{ readonly report: string; readonly seen: ReadonlyMap<string, number> }> {
   const seen = new Map<string, number>();
-  const property = fc.asyncProperty(sequencesOf(weights), async (choices) => {
+  const property = fc.property(sequencesOf(weights), async (choices) => {
     const played = await open();
     const player = new StoreFuzzer(played);
     try {
@@ -87,10 +88,5 @@ async function explore(
     }
     for (const [what, count] of player.seen) seen.set(what, (seen.get(what) ?? 0) + count);
   });
-  const details = await fc.check(property, { numRuns: runs, seed });
-  if (!details.failed) return { report: '', seen };
-  const { errorInstance, numRuns, numShrinks, counterexample } = details;
-  const story = errorInstance instanceof Error ? errorInstance.message : String(errorInstance);
-  const found = `CONFORMANCE_SEED=${seed}, found by sequence ${numRuns}, made shorter ${numShrinks} times`;
-  return { report: [found, JSON.stringify(counterexample), story].join('\n'), seen };
+  return { report: await propertyReport(property, { numRuns: runs, seed }), seen };
 }

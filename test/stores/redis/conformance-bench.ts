@@ -1,8 +1,9 @@
 import { once } from 'node:events';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { Redis } from 'ioredis';
 import { PATIENCE_MS, within } from '#support/deadline.js';
 import { nodeAddress } from '#support/node-address.js';
+import { propertyReport } from '#support/property-report.js';
 import { type RedisServer, startRedis } from '#support/redis-server.js';
 import { recordOf } from '#support/redlock/admit-nodes.js';
 import { isShared } from '#support/redlock/model-readers.js';
@@ -67,19 +68,14 @@ export class ConformanceBench {
     without: readonly ScriptRule[] = [],
   ): Promise<{ readonly report: string; readonly seen: ReadonlyMap<string, number> }> {
     const seen = new Map<string, number>();
-    const property = fc.asyncProperty(sequences, async (sequence) => {
+    const property = fc.property(sequences, async (sequence) => {
       for (let tries = 1; ; tries += 1) {
         const { difference, longestCallMs } = await this.#play(sequence, without, seen);
         if (difference === undefined) return;
         if (longestCallMs <= STALL_MS || tries === MAX_TRIES) throw new Error(difference);
       }
     });
-    const details = await fc.check(property, { numRuns: runs, seed, endOnFailure: without.length > 0 });
-    if (!details.failed) return { report: '', seen };
-    const { errorInstance, numRuns, numShrinks } = details;
-    const story = errorInstance instanceof Error ? errorInstance.message : String(errorInstance);
-    const found = `CONFORMANCE_SEED=${seed}, found by sequence ${numRuns}, made shorter ${numShrinks} times`;
-    return { report: `${found}\n${story}`, seen };
+    return { report: await propertyReport(property, { numRuns: runs, seed, endOnFailure: without.length > 0 }), seen };
   }
 
   /** Runs one sequence, and returns its trace if model and Redis differ. */

@@ -1,4 +1,4 @@
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import type { BatchOperation, ControlCommand } from '../../../server/src/store/redlock/coordinator/nodes/redis-node.js';
 import { type Scene, SERVERS, type Step } from './conformance-steps.js';
 

@@ -17,8 +17,7 @@ export type LockCapability = keyof typeof LOCK_CAPABILITIES;
  * and the tolerance, and `runScheduled` is the public call for a single tick.
  */
 export type Capability =
-  | LockCapability
-  | ('session' | 'unrecordedTicks' | 'runScheduled' | 'once' | 'partitions' | 'preferFirst');
+  LockCapability | ('session' | 'unrecordedTicks' | 'runScheduled' | 'once' | 'partitions' | 'preferFirst');
 
 /** How to start a client's worker. */
 export interface WorkerProgram {

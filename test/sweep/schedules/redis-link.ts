@@ -21,8 +21,7 @@ const CLOSED: NodeFault = { kind: 'unreachable', message: 'closed the connection
 const FACTS = { promotion: '', version: 'redis 7', evictedKeys: 0, isFull: false, hasReplicas: false };
 
 type Outcome =
-  | { readonly kind: 'reply'; readonly reply: unknown }
-  | { readonly kind: 'fault'; readonly fault: NodeFault };
+  { readonly kind: 'reply'; readonly reply: unknown } | { readonly kind: 'fault'; readonly fault: NodeFault };
 type Settle = (outcome: Outcome) => void;
 export type RunScript = (node: Node, name: string, args: ScriptCall['args'], done: (reply: unknown) => void) => void;
 

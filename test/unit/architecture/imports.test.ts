@@ -25,7 +25,7 @@ describe('imports', () => {
 
   it('form no cycle between layers', () => {
     let left = [...LAYERS];
-    for (let count = Infinity; left.length < count; ) {
+    for (let count = Infinity; left.length < count;) {
       count = left.length;
       left = left.filter(({ layers }) => left.some(({ path }) => layers.includes(path)));
     }

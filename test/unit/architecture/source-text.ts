@@ -41,7 +41,7 @@ class Scanner {
 
   /** Scans code to the end of the text, or to the brace that closes a template substitution. */
   #scanCode(inTemplate: boolean): void {
-    for (let depth = 0; this.#at < this.#text.length; ) {
+    for (let depth = 0; this.#at < this.#text.length;) {
       if (this.#scanOther()) continue;
       const character = this.#text[this.#at];
       if (inTemplate && character === '}' && depth === 0) return;

@@ -54,16 +54,16 @@ describe('client: traces', () => {
 
   it('carry the span of an agent with an older copy of the API', async () => {
     context.setGlobalContextManager(new FixedContext(trace.setSpanContext(ROOT_CONTEXT, span)));
-    const registered = Reflect.get(globalThis, Symbol.for('opentelemetry.js.api.1'));
-    const { version } = registered;
-    registered.version = '1.0.0';
+    const key = Symbol.for('opentelemetry.js.api.1');
+    const registered = Reflect.get(globalThis, key);
+    Reflect.set(globalThis, key, { ...registered, version: '1.0.0' });
     try {
       expect(trace.getActiveSpan(), 'what a newer copy sees').to.equal(undefined);
       const harness = await ClientHarness.connected();
       await harness.hold('r');
       expect(harness.stream.last('acquire').value.traceparent).to.include(span.traceId);
     } finally {
-      registered.version = version;
+      Reflect.set(globalThis, key, registered);
     }
   });
 

@@ -1,5 +1,5 @@
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { replay } from '#support/history/replay.js';
 import { type Act, HonestWorld } from './honest-world.js';
 
@@ -129,7 +129,7 @@ const WRONGS: Readonly<Record<string, { readonly breaks: string; readonly happen
 };
 
 describe('the history checker, over random histories', () => {
-  it('reports nothing for a correct service', () => {
+  it('reports nothing for a correct service', async () => {
     let grants = 0;
     const honest = (all: readonly Act[]): void => {
       const world = new HonestWorld();
@@ -139,12 +139,12 @@ describe('the history checker, over random histories', () => {
       expect(history.violations).to.deep.equal([]);
       expect(history.figures.overlapMs).to.equal(0);
     };
-    fc.assert(fc.property(histories, honest), { numRuns: 300 });
+    await fc.assert(fc.property(histories, honest), { numRuns: 300 });
     expect(grants).to.be.greaterThan(500);
   });
 
   for (const [what, { breaks, happen }] of Object.entries(WRONGS)) {
-    it(`reports only the related violations when ${what}`, () => {
+    it(`reports only the related violations when ${what}`, async () => {
       const wronged = (before: readonly Act[], after: readonly Act[]): void => {
         const world = new HonestWorld();
         for (const act of before) world.act(act);
@@ -154,7 +154,7 @@ describe('the history checker, over random histories', () => {
         expect(found.map(({ text }) => text.replace(/ at .*/, ''))).to.include(breaks);
         for (const { text } of found) expect(text).to.match(/wronged|waiters|first/);
       };
-      fc.assert(fc.property(histories, histories, wronged), { numRuns: 50 });
+      await fc.assert(fc.property(histories, histories, wronged), { numRuns: 50 });
     });
   }
 });

@@ -1,11 +1,11 @@
 import { IdTable } from '@holdfast/protocol/internal';
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 
 describe('client: tables by id', () => {
-  it('match a Map, including its order, under random insertions and deletions', () => {
+  it('match a Map, including its order, under random insertions and deletions', async () => {
     const step = fc.record({ skip: fc.integer({ min: 1, max: 40 }), gone: fc.option(fc.nat(), { nil: undefined }) });
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(step, { maxLength: 300 }), (steps) => {
         const table = new IdTable<{ id: number }>();
         const map = new Map<number, { id: number }>();

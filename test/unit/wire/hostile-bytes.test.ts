@@ -61,7 +61,7 @@ describe('A server given non-gRPC input', () => {
     for (let round = 0; round < 20; round += 1) await sendAndHangUp([PREFACE, random.bytes(1 + round * 97)]);
   });
 
-  // Node.js 20 answers this frame with GOAWAY and stops reading, but leaves the socket open. The keepalive closes it.
+  // Node.js may answer this frame with GOAWAY and stop reading, but leave the socket open. The keepalive closes it.
   it('closes a connection that sent an oversized frame [H7]', async () => {
     const oversizedSettings = Buffer.from('ffffff040000000000', 'hex');
     const pinging = await serve(new ScriptedCore(), { keepaliveIntervalMs: 100, keepaliveTimeoutMs: 100 });

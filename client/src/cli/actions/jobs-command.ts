@@ -179,7 +179,7 @@ class JobHistory {
   }
 
   async *#runs(prefix: string): AsyncGenerator<Run, void, void> {
-    for (let after: string | undefined = prefix; after !== undefined; ) {
+    for (let after: string | undefined = prefix; after !== undefined;) {
       const page = await this.records.listAfter(this.namespace, prefix, after, PAGE_SIZE);
       yield* page.flatMap((intent) => runOf(intent) ?? []);
       after = page.at(-1)?.key;

@@ -101,6 +101,8 @@ export function wantsJson(args: readonly string[]): boolean {
 function toUsageError(error: CommanderError, args: readonly string[], hasChild: boolean, path: string): UsageError {
   const line = error.message
     .replace(/^error: /, '')
+    // A stray argument may be a secret.
+    .replace(/( but got \d+): .*/s, '$1')
     .trim()
     .replaceAll(/\s*\n\s*/g, ' ')
     .replace(/\.$/, '');

@@ -99,7 +99,7 @@ export class TerminalGroup implements CommandGroup {
         .map(({ pid }) => pid),
     );
     // A child can have a lower pid than its parent, so repeat until the set stops growing.
-    for (let before = 0; before < members.size; ) {
+    for (let before = 0; before < members.size;) {
       before = members.size;
       for (const { pid, parent } of others) if (members.has(parent)) members.add(pid);
     }

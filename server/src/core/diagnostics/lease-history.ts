@@ -106,7 +106,8 @@ export class LeaseHistory {
   }
 }
 
-function hashOf(text: string, { high, low }: Hash64): Hash64 {
+function hashOf(text: string, start: Hash64): Hash64 {
+  let { high, low } = start;
   for (let at = 0; at < text.length; at += 1) {
     const unit = text.charCodeAt(at);
     low = Math.imul(low ^ unit, 0x85ebca6b);

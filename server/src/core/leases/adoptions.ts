@@ -10,8 +10,7 @@ import type { Revocations } from './revocations.js';
 
 /** The result of an adoption, with the validity to send to the client. */
 export type Adoption =
-  | { readonly kind: 'adopted'; readonly timing: GrantTiming }
-  | { readonly kind: 'lost' | 'unknown' };
+  { readonly kind: 'adopted'; readonly timing: GrantTiming } | { readonly kind: 'lost' | 'unknown' };
 
 /** The client that presents a lease. */
 export interface Adopter {

@@ -12,14 +12,7 @@ import type { Failure } from '../failure.js';
  * - ended: removed from every table.
  */
 export type RequestState =
-  | 'waiting'
-  | 'acquiring'
-  | 'held'
-  | 'lapsed'
-  | 'adopting'
-  | 'unadopted'
-  | 'releasing'
-  | 'ended';
+  'waiting' | 'acquiring' | 'held' | 'lapsed' | 'adopting' | 'unadopted' | 'releasing' | 'ended';
 
 /**
  * The states that may follow each state. A lost or released lease never returns to `held` (S4, no resurrection). A

@@ -145,7 +145,7 @@ export class Feed {
     const { namespace, name: namePrefix } = this.selector;
     const startMs = this.ctx.nowMs();
     const records: HolderRecord[] = [];
-    for (let hasMore = true; hasMore; ) {
+    for (let hasMore = true; hasMore;) {
       const last = records.at(-1);
       const page = await this.ctx.ports.store.inspection.list({
         namespace,

@@ -31,10 +31,7 @@ async function openPostgres(
   const node = 'postgres';
   // How often, and when last, the database was found to lack commits that it had acknowledged.
   const losses = { count: 0, lastAt: '' };
-  let onChecked = (): void => undefined;
-  const checked = new Promise<void>((resolve) => {
-    onChecked = resolve;
-  });
+  const { promise: checked, resolve: onChecked } = Promise.withResolvers<void>();
   const all: OpenAdvisoryStoreOptions = {
     ...options,
     lockKeys: settings.lockKeys,

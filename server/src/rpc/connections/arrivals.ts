@@ -64,7 +64,7 @@ export class Arrivals {
 /** Takes the oldest and newest steps in turn. TLS hides a probe, but one that follows a burst is among the newest. */
 function takeFromBothEnds(steps: QueuedStep[]): QueuedStep[] {
   const group: QueuedStep[] = [];
-  for (let cost = 0; cost < GROUP_COST && steps.length > 0; ) {
+  for (let cost = 0; cost < GROUP_COST && steps.length > 0;) {
     const step = (group.length % 2 === 0 ? steps.shift() : steps.pop()) as QueuedStep;
     group.push(step);
     cost += step.cost;

@@ -55,7 +55,7 @@ export async function readCallBody(
 function receivedBody(request: IncomingMessage, maxBytes: number): Buffer | undefined {
   const size = request.readableLength;
   if (size === 0 || size > maxBytes || size !== Number(request.headers['content-length'])) return undefined;
-  // Without a size, Node.js 26 returns only the first of the buffered chunks.
+  // Without a size, Node.js returns only the first of the buffered chunks.
   const body = request.read(size) as Buffer;
   request.resume();
   return body;

@@ -160,7 +160,7 @@ function splitExtended(frame: ExtendedFrame, maxBytes: number): readonly Extende
   let part: Group[] = [];
   let freeBytes = 0;
   for (const { durationMs, requestIds } of frame.groups) {
-    for (let from = 0; from < requestIds.length; ) {
+    for (let from = 0; from < requestIds.length;) {
       if (freeBytes < EXTENDED_GROUP_BYTES + EXTENDED_LEASE_BYTES) {
         part = [];
         parts.push(part);

@@ -42,7 +42,7 @@ export class Purger {
   }
 
   async #run(): Promise<void> {
-    for (let roundMs = 0; ; ) {
+    for (let roundMs = 0; ;) {
       await this.#pause(Math.min(Math.max(REST.perRoundMs * roundMs, REST.shortestMs), REST.longestMs));
       const startMs = this.clock.nowMs();
       await this.#round();
@@ -53,7 +53,7 @@ export class Purger {
   /** Ends at the key that is last now. A round that followed rising names, such as `orders/1234`, would never end. */
   async #round(): Promise<void> {
     const [last = []] = await this.#askUntilAnswered(() => LAST_KEY);
-    for (let after = ['', '']; ; ) {
+    for (let after = ['', '']; ;) {
       // The result is the last key that the call has read, and the number of rows that it has deleted.
       const [row] = await this.#askUntilAnswered(() => purgeCall(after, this.caller));
       if (row === undefined || Buffer.compare(keyOf(row), keyOf(last)) >= 0) return;

@@ -1,7 +1,5 @@
 /** How an application uses a library, as source text that sees the database's `url`. */
 interface Library {
-  /** A package that needs a newer Node.js, so that only `scripts/checks/test-newest-libraries` installs it. */
-  readonly onlyWith?: string;
   /** The value of `db`. */
   readonly open: string;
   /** A function that runs a callback in a transaction. */
@@ -39,7 +37,6 @@ export const LIBRARIES: Readonly<Record<string, Library>> = {
     },
   },
   'Prisma 8': {
-    onlyWith: '@prisma/orm-postgres',
     imports: `import { prismaAdapter } from '@holdfast/client/postgres';
       import { defineContract, postgres15, postgresDriver } from '@prisma/orm-postgres/contract-builder';
       import postgres from '@prisma/orm-postgres/runtime';`,
@@ -57,7 +54,7 @@ export const LIBRARIES: Readonly<Record<string, Library>> = {
     close: 'db.$client.end()',
     mistakes: { db: 'adapter missing', [`(text) => db.execute(${tagged('sql')})`]: 'as a parameter' },
   },
-  'Kysely 0.28': {
+  'Kysely 0.28, 0.29': {
     imports: "import * as kysely from 'kysely'; import { sql } from 'kysely'; import pg from 'pg';",
     open: `new kysely.Kysely({
       dialect: new kysely.PostgresDialect({ pool: ${POOL} }),
@@ -85,7 +82,7 @@ export const LIBRARIES: Readonly<Record<string, Library>> = {
     close: 'db.destroy()',
     mistakes: { "(text) => new DataSource({ type: 'postgres', url }).query(text)": 'Driver not Connected' },
   },
-  'MikroORM 6': {
+  'MikroORM 6, 7': {
     imports: "import { MikroORM } from '@mikro-orm/postgresql';",
     open: `await MikroORM.init({
       clientUrl: url,

@@ -49,7 +49,7 @@ export class DisabledSafeguards {
       ({ contents: patch(path, readFileSync(path, 'utf8'), this.#edits, this.#log), loader: 'ts' }) as const;
     await build({
       ...{ entryPoints: [join(SERVER, 'src/main.ts')], outfile, bundle: true, packages: 'external' },
-      ...{ platform: 'node', target: 'node20', logLevel: 'silent' },
+      ...{ platform: 'node', target: 'node26', logLevel: 'silent' },
       plugins: [{ name: 'patch', setup: (bundler) => bundler.onLoad({ filter: /\.ts$/ }, load) }],
     });
     return outfile;

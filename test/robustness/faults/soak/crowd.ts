@@ -113,7 +113,7 @@ export class Crowd {
       await order(() => this.#write(client, name, random.chance(STALL_SHARE) ? STALL_MS : 0));
       await sleepUntil(nowUs() + 1_000 * (random.chance(LONG_SHARE) ? LONG_MS : random.unit() * SHORT_MS));
       await order(() => this.#write(client, name));
-      for (const endUs = nowUs() + 2_000 * KEPT_TTL_MS; keeps && !this.#resting && nowUs() < endUs; ) {
+      for (const endUs = nowUs() + 2_000 * KEPT_TTL_MS; keeps && !this.#resting && nowUs() < endUs;) {
         await sleepUntil(nowUs() + 1_000 * SHORT_MS);
         await order(() => this.#write(client, name));
       }

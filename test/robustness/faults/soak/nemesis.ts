@@ -226,7 +226,7 @@ export class Nemesis {
       case 'stop_server':
         return stopped(server, over);
       case 'stutter_server':
-        for (const endUs = nowUs() + forMs * 1_000; nowUs() < endUs; ) {
+        for (const endUs = nowUs() + forMs * 1_000; nowUs() < endUs;) {
           await stopped(server, () => sleepUntil(nowUs() + STUTTER_MS * 1_000));
           await sleepUntil(nowUs() + STUTTER_MS * 1_000);
         }

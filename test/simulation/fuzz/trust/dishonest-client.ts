@@ -82,7 +82,7 @@ export class DishonestClient {
         knowsOtherServers: random.chance(0.5),
       },
     });
-    for (let last = !resume; !last; ) {
+    for (let last = !resume; !last;) {
       last = random.chance(0.8);
       this.#send('resume', { entries: Array.from({ length: random.pick([1, 2, 5]) }, () => this.#entry()), last });
     }

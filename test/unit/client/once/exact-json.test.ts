@@ -1,5 +1,5 @@
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { compactJson, parseExactly } from '../../../../client/src/once/exact-json.js';
 
 describe('the numbers of a recorded result', () => {
@@ -32,8 +32,8 @@ describe('the numbers of a recorded result', () => {
     for (const text of kept) expect(parseExactly(text), text).to.equal(Number(text));
   });
 
-  it('are unchanged in everything that JavaScript records', () => {
-    fc.assert(
+  it('are unchanged in everything that JavaScript records', async () => {
+    await fc.assert(
       fc.property(fc.jsonValue(), (value) => {
         const json = JSON.stringify(value);
         expect(parseExactly(json)).to.deep.equal(JSON.parse(json));

@@ -1,5 +1,5 @@
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { VirtualClock } from '#support/virtual-clock.js';
 import { Alarm, Alarms } from '../../../../client/src/session/alarms.js';
 import { SecretSource } from '../../../../client/src/session/secrets.js';
@@ -8,12 +8,12 @@ import { SendTimes } from '../../../../client/src/session/send-times.js';
 const at = (monotonicMs: number) => ({ monotonicMs, wallMs: monotonicMs + 1_000_000 });
 
 describe('client: send times', () => {
-  it('are never late and are accurate to a millisecond', () => {
+  it('are never late and are accurate to a millisecond', async () => {
     const message = fc.record({
       frames: fc.integer({ min: 1, max: 5 }),
       pauseMs: fc.double({ min: 0, max: 5, noNaN: true }),
     });
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(message, { minLength: 1, maxLength: 200 }), (messages) => {
         const times = new SendTimes();
         const sent: { id: number; atMs: number }[] = [];
@@ -72,7 +72,7 @@ describe('client: alarms', () => {
       dueMs: fc.option(fc.integer({ min: 1, max: 500 }), { nil: undefined }),
     });
     await fc.assert(
-      fc.asyncProperty(fc.array(step, { maxLength: 60 }), async (steps) => {
+      fc.property(fc.array(step, { maxLength: 60 }), async (steps) => {
         const clock = new VirtualClock(0);
         const alarms = new Alarms(clock);
         const due = new Map<number, number>();

@@ -1,7 +1,7 @@
 import { type DescField, type DescMessage, type DescOneof, ScalarType } from '@bufbuild/protobuf';
 import { ClientFrame, type Permit, ResumeEntry } from '@holdfast/protocol';
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { ClientHarness } from '#support/client/harness.js';
 import { MAX_MESSAGE_BYTES } from '#support/client/scripted-stream.js';
 import { describeMessage } from '#support/descriptors.js';
@@ -56,15 +56,15 @@ function withOwnSlots({ slots, ...permit }: Permit): Permit {
 }
 
 describe('client: messages', () => {
-  it('never underestimate the size of a frame', () => {
+  it('never underestimate the size of a frame', async () => {
     // In a message a frame is preceded by its tag and length.
-    fc.assert(
+    await fc.assert(
       fc.property(anyMessage<ClientFrame>(describeMessage('ClientFrame')), (frame) => {
         expect(frameSizeBound(frame)).to.be.at.least(ClientFrame.encode(frame).finish().length + 4);
       }),
       { numRuns: 300 },
     );
-    fc.assert(
+    await fc.assert(
       fc.property(anyMessage<ResumeEntry>(describeMessage('ResumeEntry')), (entry) => {
         expect(resumeEntrySizeBound(entry)).to.be.at.least(ResumeEntry.encode(entry).finish().length + 4);
       }),

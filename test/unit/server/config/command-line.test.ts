@@ -76,6 +76,12 @@ describe('command line', () => {
     }
   });
 
+  it('does not print a stray argument, which may have a password', () => {
+    expect(refusalOf('redis://:secret@b:6379')).to.equal(
+      'holdfast-server: too many arguments. Expected 0 arguments but got 1; see holdfast-server --help\n',
+    );
+  });
+
   it('refuses stray words and flags without their value', () => {
     expect(readCommandLine(['start'], '1.2.3').kind).to.equal('misused');
     expect(readCommandLine(['--grace'], '1.2.3').kind).to.equal('misused');

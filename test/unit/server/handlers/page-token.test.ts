@@ -1,13 +1,13 @@
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { pageToken, parsePageToken } from '../../../../server/src/handlers/page-token.js';
 
 describe('Page tokens', () => {
-  it('round-trip a position', () => {
+  it('round-trip a position', async () => {
     const part = fc
       .string({ unit: 'binary', maxLength: 30 })
       .filter((text) => !text.includes('\u0000') && !text.includes('\u0002'));
-    fc.assert(
+    await fc.assert(
       fc.property(part, part, (namespace, name) => {
         expect(parsePageToken(pageToken({ namespace, name }))).to.deep.equal({ namespace, name });
       }),

@@ -1,6 +1,6 @@
 import { expect } from 'chai';
 import { CronDate, CronExpressionParser } from 'cron-parser';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { listTicks } from '../../../../server/src/jobs/cron-ticks.js';
 
 const MINUTE_MS = 60_000;
@@ -49,7 +49,7 @@ describe("the server's ticks of a cron expression", () => {
         const isThatNight = (ms: number): boolean => Math.abs(ms - changeMs) <= 6 * HOUR_MS;
         const nearby = fc.integer({ min: changeMs - 3 * HOUR_MS, max: changeMs + 3 * HOUR_MS });
 
-        it('a daily time is one tick: the first of a repeated time, or when a skipped one would have come', () => {
+        it('a daily time is one tick: the first of a repeated time, or when a skipped one would have come', async () => {
           // Each time is what the clock would show without the change.
           const daily = fc.property(fc.integer({ min: -30, max: 30 }), nearby, (step, askedMs) => {
             const unchangedMs = changeMs + step * 5 * MINUTE_MS;
@@ -60,7 +60,7 @@ describe("the server's ticks of a cron expression", () => {
             expect(ticks.filter(isThatNight), time).to.deep.equal([expected]);
           });
           const examples = [-12, -6, -1, 0, 3, 6, 12].map((step): [number, number] => [step, changeMs]);
-          fc.assert(daily, { numRuns: 30, examples });
+          await fc.assert(daily, { numRuns: 30, examples });
         });
 
         it('an hourly expression fires whenever the clock shows one of its minutes', () => {
@@ -70,7 +70,7 @@ describe("the server's ticks of a cron expression", () => {
           );
         });
 
-        it('the ticks do not depend on when they are asked for', () => {
+        it('the ticks do not depend on when they are asked for', async () => {
           const agree = fc.property(fc.constantFrom(...EXPRESSIONS), nearby, (cron, askedMs) => {
             const early = ticksAround(cron, zone, changeMs - 4 * HOUR_MS);
             const fromEarly = early.slice(early.findLastIndex((ms) => ms <= askedMs));
@@ -79,13 +79,13 @@ describe("the server's ticks of a cron expression", () => {
             expect(shared).to.be.at.least(2);
             expect(late.slice(0, shared)).to.deep.equal(fromEarly.slice(0, shared));
           });
-          fc.assert(agree, { numRuns: 20 });
+          await fc.assert(agree, { numRuns: 20 });
         });
       });
     }
   }
 
-  it("equal those of cron-parser in the zone, which 0.8.0's guide used, on days without a change", () => {
+  it("equal those of cron-parser in the zone, which 0.8.0's guide used, on days without a change", async () => {
     const zones = fc.constantFrom('UTC', 'Europe/Berlin', 'America/Havana', 'Asia/Kathmandu', 'Pacific/Kiritimati');
     const times = fc.integer({ min: Date.parse('2027-05-01T00:00Z'), max: Date.parse('2027-08-01T00:00Z') });
     const equal = fc.property(fc.constantFrom(...EXPRESSIONS), zones, times, (cron, tz, atMs) => {
@@ -93,7 +93,7 @@ describe("the server's ticks of a cron expression", () => {
       const recipe = CronExpressionParser.parse(cron, { tz, currentDate: atMs + 1 });
       expect(ticks).to.deep.equal([recipe.prev(), ...recipe.take(ticks.length - 1)].map((at) => at.getTime()));
     });
-    fc.assert(equal, { numRuns: 50 });
+    await fc.assert(equal, { numRuns: 50 });
   });
 
   it("of a rare date are found without cron-parser's slow walk through the years", () => {

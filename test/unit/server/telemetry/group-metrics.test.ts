@@ -1,5 +1,5 @@
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { AdminRig } from '#support/admin-rig.js';
 import { CoreRig, hash, type ManualClient, request } from '#support/core-rig.js';
 import { UnaryLockCaller } from '#support/unary-lock-caller.js';
@@ -76,7 +76,7 @@ describe('the metrics of groups', () => {
   let scraper: Scraper;
   const pass = (ms = 300): Promise<void> => rig.clock.advance(ms);
 
-  it('match names as the permissions do, whatever their characters', () => {
+  it('match names as the permissions do, whatever their characters', async () => {
     const text = fc.string({ unit: fc.constantFrom(...'a.|(\\😀'), minLength: 1, maxLength: 2 });
     const namespace = fc.constantFrom('a', 'a.', 'aa');
     const range = fc.record({
@@ -96,7 +96,7 @@ describe('the metrics of groups', () => {
       const position = all.findIndex((each) => isInRange(each, space, name));
       expect(counted?.labels['group']).to.equal(position < 0 ? 'other' : String(position));
     });
-    fc.assert(agrees, { numRuns: 500 });
+    await fc.assert(agrees, { numRuns: 500 });
   });
 
   describe('at one server', () => {

@@ -21,11 +21,13 @@ describe('tracing', () => {
   beforeEach(() => {
     exported = [];
     tracing = startTracing('server-1', {
-      export: (spans, done) => {
-        exported.push(...spans);
-        done({ code: 0 });
+      exporter: {
+        export: (spans, done) => {
+          exported.push(...spans);
+          done({ code: 0 });
+        },
+        shutdown: () => Promise.resolve(),
       },
-      shutdown: () => Promise.resolve(),
     });
   });
 

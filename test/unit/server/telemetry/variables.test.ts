@@ -32,14 +32,34 @@ describe('OpenTelemetry environment variables', () => {
     });
   }
 
-  it('choose the sampler', async () => {
-    process.env['OTEL_TRACES_SAMPLER'] = 'parentbased_always_off';
-    const telemetry = await startTelemetry(OBSERVED, LOGGER, COLLECTOR).finally(() => {
-      delete process.env['OTEL_TRACES_SAMPLER'];
-    });
-    const sampled = { traceparent: `00-${'a'.repeat(32)}-${'b'.repeat(16)}-01`, tracestate: '' };
-    expect(telemetry.port.acquireStarted(resourceKey('default', 'x'), undefined)).to.equal(undefined);
-    expect(telemetry.port.acquireStarted(resourceKey('default', 'x'), sampled)).to.not.equal(undefined);
-    await telemetry.close();
+  const parent = (flags: string) => ({
+    traceparent: `00-${'a'.repeat(32)}-${'b'.repeat(16)}-${flags}`,
+    tracestate: '',
   });
+
+  // The results are for a call without a parent, with a sampled one, and with one that is not sampled.
+  for (const [sampler, argument, results, ignored] of [
+    ['', '', [true, true, false]],
+    ['always_on', '', [true, true, true]],
+    [' Always_Off ', '', [false, false, false]],
+    ['traceidratio', '0', [false, false, false]],
+    ['traceidratio', '1.0', [true, true, true]],
+    ['parentbased_always_off', '', [false, true, false]],
+    ['parentbased_traceidratio', '0', [false, true, false]],
+    ['parentbased_traceidratio', '10%', [true, true, false], 'OTEL_TRACES_SAMPLER_ARG'],
+    ['constructor', '', [true, true, false], 'OTEL_TRACES_SAMPLER'],
+  ] as const) {
+    it(`choose the sampler: '${sampler}' with '${argument}'`, async () => {
+      const reported: string[] = [];
+      const log = (_event: string, fields: { variable: string }) => reported.push(fields.variable);
+      const environment = { ...COLLECTOR, OTEL_TRACES_SAMPLER: sampler, OTEL_TRACES_SAMPLER_ARG: argument };
+      const telemetry = await startTelemetry(OBSERVED, { ...LOGGER, log } as unknown as typeof LOGGER, environment);
+      const spans = [undefined, parent('01'), parent('00')].map((caller) =>
+        telemetry.port.acquireStarted(resourceKey('default', 'x'), caller),
+      );
+      expect(spans.map((span) => span !== undefined)).to.deep.equal(results);
+      expect(reported).to.deep.equal(ignored ? [ignored] : []);
+      await telemetry.close();
+    });
+  }
 });

@@ -18,7 +18,7 @@ export async function similarNamespaces(
   const meant = (namespace: string): string => namespace.replace(STRAY, '') || DEFAULT_NAMESPACE;
   const stray = core.listSessions('', Infinity).sessions.filter(({ namespace }) => meant(namespace) !== namespace);
   const spellings = new Map(stray.map(({ namespace }) => [meant(namespace), new Set<string>()]));
-  for (let pageToken = ''; spellings.size > 0; ) {
+  for (let pageToken = ''; spellings.size > 0;) {
     const page = await listings.list({ pageSize: MAX_PAGE_SIZE, pageToken });
     if ('failure' in page) break;
     for (const { namespace } of page.response.sessions) spellings.get(meant(namespace))?.add(JSON.stringify(namespace));

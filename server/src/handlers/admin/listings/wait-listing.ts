@@ -50,7 +50,7 @@ export class WaitListings {
   /** Scans this server's wait queues page by page, and lets other work run between the pages. */
   async #listLocally(request: ListWaitsRequest): Promise<ListWaitsResponse> {
     let found = ListWaitsResponse.create();
-    for (let from = ''; ; ) {
+    for (let from = ''; ;) {
       const { queues, next } = this.core.listQueues(from);
       const resources = queues.map(({ key, waiters, waiterCount }) =>
         ContendedResource.create({

@@ -18,12 +18,6 @@ export interface Drained {
   readonly grants: number;
 }
 
-interface Deferred {
-  readonly promise: Promise<void>;
-  readonly resolve: () => void;
-  readonly reject: (error: Error) => void;
-}
-
 type State =
   /** No commit is running or requested. */
   | { readonly kind: 'idle' }
@@ -54,8 +48,8 @@ export class GroupCommit {
   #startedAtMs = 0;
   #durable = 0;
   /** The promises for the running commit and for the next one. Each exists only once a caller waits for it. */
-  #inFlight: Deferred | undefined;
-  #upcoming: Deferred | undefined;
+  #inFlight: PromiseWithResolvers<void> | undefined;
+  #upcoming: PromiseWithResolvers<void> | undefined;
   #upcomingWanted = false;
 
   constructor(private readonly options: GroupCommitOptions) {}
@@ -89,10 +83,10 @@ export class GroupCommit {
     if (this.isDurable(commit)) return Promise.resolve();
     if (this.#state.kind === 'stopped') return Promise.reject(this.#state.error);
     if (commit === this.#started) {
-      this.#inFlight ??= deferred();
+      this.#inFlight ??= Promise.withResolvers();
       return this.#inFlight.promise;
     }
-    this.#upcoming ??= deferred();
+    this.#upcoming ??= Promise.withResolvers();
     this.schedule();
     return this.#upcoming.promise;
   }
@@ -156,14 +150,4 @@ export class GroupCommit {
     this.options.onCommit({ grants, resources: batch.changes.length, tookMs });
     this.#start();
   }
-}
-
-function deferred(): Deferred {
-  let resolve: () => void = () => undefined;
-  let reject: (error: Error) => void = () => undefined;
-  const promise = new Promise<void>((onResolve, onReject) => {
-    resolve = onResolve;
-    reject = onReject;
-  });
-  return { promise, resolve, reject };
 }

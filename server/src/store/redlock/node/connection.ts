@@ -11,8 +11,7 @@ for (const _ in Object.create(String.prototype)) break;
 
 /** The result of a Redis command. */
 export type Outcome =
-  | { readonly kind: 'reply'; readonly reply: unknown }
-  | { readonly kind: 'fault'; readonly fault: NodeFault };
+  { readonly kind: 'reply'; readonly reply: unknown } | { readonly kind: 'fault'; readonly fault: NodeFault };
 
 export interface ConnectionEvents {
   /** Called when the connection is ready for commands. */

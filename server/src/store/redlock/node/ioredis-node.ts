@@ -316,8 +316,7 @@ function uncertainOutcome({ message }: NodeFault): Outcome {
 }
 
 type CodecResult<T> =
-  | { readonly kind: 'value'; readonly value: T }
-  | { readonly kind: 'fault'; readonly fault: NodeFault };
+  { readonly kind: 'value'; readonly value: T } | { readonly kind: 'fault'; readonly fault: NodeFault };
 
 function tryCodec<T>(act: () => T): CodecResult<T> {
   try {
@@ -340,8 +339,7 @@ async function verify(connection: Connection): Promise<Inspection> {
 }
 
 type Loaded =
-  | { readonly kind: 'loaded'; readonly shas: ScriptShas }
-  | { readonly kind: 'fault'; readonly fault: NodeFault };
+  { readonly kind: 'loaded'; readonly shas: ScriptShas } | { readonly kind: 'fault'; readonly fault: NodeFault };
 
 /**
  * Loads all Lua scripts into the node. Their text includes the id of the verified Redis process, so any other process

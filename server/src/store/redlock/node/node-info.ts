@@ -1,8 +1,7 @@
 import type { NodeFacts, NodeFault } from '../coordinator/nodes/redis-node.js';
 
 export type Inspection =
-  | { readonly kind: 'fit'; readonly facts: NodeFacts }
-  | { readonly kind: 'unfit'; readonly fault: NodeFault };
+  { readonly kind: 'fit'; readonly facts: NodeFacts } | { readonly kind: 'unfit'; readonly fault: NodeFault };
 
 const MINIMUM_MAJOR = 7;
 const POLICY = 'noeviction';

@@ -46,7 +46,7 @@ async function queueServed(stage: Stage, crowds: readonly CrowdProcess[]): Retur
   const holder = deployment.client(1);
   await Promise.all([holder.connect(address), ...crowds.map((crowd) => crowd.join([address], 1))]);
   await holder.acquire(R, TTL_MS);
-  for (let asked = 0; asked < QUEUE; ) {
+  for (let asked = 0; asked < QUEUE;) {
     const crowd = crowds[(asked / AT_A_TIME) % LINES];
     await crowd?.lineUp({ name: R, from: asked, count: AT_A_TIME, leaving: LEAVING, ttlMs: TTL_MS, waitMs: WAIT_MS });
     asked += AT_A_TIME;

@@ -79,7 +79,7 @@ function waiting(name: string): FrameKind {
 /** Sends 1,000 heartbeats per second and expects a response to each. */
 async function steady(stream: WireStream): Promise<void> {
   const startMs = performance.now();
-  for (let sent = 0; sent < STEADY_HEARTBEATS; ) {
+  for (let sent = 0; sent < STEADY_HEARTBEATS;) {
     const due = Math.min(STEADY_HEARTBEATS, Math.floor(performance.now() - startMs));
     if (due > sent) stream.write(...heartbeats(2 + sent, due - sent));
     sent = Math.max(sent, due);

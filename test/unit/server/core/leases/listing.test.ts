@@ -1,6 +1,6 @@
 import type { ListLeasesRequest } from '@holdfast/protocol';
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { AdminRig } from '#support/admin-rig.js';
 import { hash, type ManualClient } from '#support/core-rig.js';
 import { RestartableServer } from '#support/restartable-server.js';
@@ -24,14 +24,14 @@ async function listed(server: RestartableServer, query: Partial<ListLeasesReques
 }
 
 describe('ordered keys', () => {
-  it('match a sorted set under random inserts and deletes', () => {
+  it('match a sorted set under random inserts and deletes', async () => {
     const key = fc.integer({ min: 0, max: 3_000 }).map((n) => `k${n}`);
     const step = fc.oneof(
       { arbitrary: fc.record({ kind: fc.constant('add'), keys: fc.array(key, { maxLength: 1_500 }) }), weight: 3 },
       { arbitrary: fc.record({ kind: fc.constant('delete'), keys: fc.array(key, { maxLength: 1_500 }) }), weight: 1 },
       { arbitrary: fc.record({ kind: fc.constant('read'), keys: fc.array(key, { maxLength: 3 }) }), weight: 2 },
     );
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(step, { maxLength: 20, size: 'max' }), (steps) => {
         const model = new Set<string>();
         const keys = new OrderedKeys<string>();

@@ -1,5 +1,5 @@
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { CoreRig, hash, request } from '#support/core-rig.js';
 import type { ResumeEntry, ServerFrame } from '../../../../../server/src/core/frames.js';
 
@@ -79,7 +79,7 @@ describe('core: a request whose release has been answered', () => {
     it(`is never granted, with ${where}`, async () => {
       await check(['answer', 'open twice', 'release']);
       const steps = fc.array(fc.constantFrom(...STEPS), { maxLength: 12, size: 'max' });
-      await fc.assert(fc.asyncProperty(steps, check), { numRuns: 200 });
+      await fc.assert(fc.property(steps, check), { numRuns: 200 });
     });
   }
 });

@@ -1,11 +1,11 @@
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { CellMap } from '../../../../../server/src/core/structures/cell-map.js';
 
 describe('CellMap', () => {
-  it('behaves like a Map and reports evicted keys', () => {
+  it('behaves like a Map and reports evicted keys', async () => {
     const step = fc.record({ key: fc.nat(8), value: fc.option(fc.nat(), { nil: undefined }) });
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(step), (steps) => {
         const model = new Map<number, { readonly n: number }>();
         const known = new Set<number>();

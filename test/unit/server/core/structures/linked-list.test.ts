@@ -1,11 +1,11 @@
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { Link, LinkedList } from '../../../../../server/src/core/structures/linked-list.js';
 
 describe('a linked list', () => {
-  it('orders items by their last move', () => {
+  it('orders items by their last move', async () => {
     const step = fc.record({ at: fc.nat(5), stays: fc.boolean(), before: fc.option(fc.nat(5), { nil: undefined }) });
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(step), (steps) => {
         const links = Array.from({ length: 6 }, (_, n) => new Link(n));
         const list = new LinkedList<number>();

@@ -7,7 +7,7 @@ import {
   type ClientFrame as WireFrame,
 } from '@holdfast/protocol';
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { describeMessage } from '#support/descriptors.js';
 import type { Failure } from '../../../../../server/src/core/failure.js';
 import type { ClientFrame } from '../../../../../server/src/core/frames.js';
@@ -164,8 +164,8 @@ describe('The frame decoder', () => {
       });
     }
 
-    it('keeps every valid name as it is, a byte-order mark in front included', () => {
-      fc.assert(
+    it('keeps every valid name as it is, a byte-order mark in front included', async () => {
+      await fc.assert(
         fc.property(fc.string({ unit: 'binary', minLength: 1, maxLength: 80 }), (name) => {
           const [frame] = decoded(acquire({ resources: [{ name: `\ufeff${name}` }] }));
           expect(frame?.kind === 'acquire' && frame.request.names).to.deep.equal([`\ufeff${name}`]);
@@ -255,7 +255,7 @@ describe('The frame decoder', () => {
     expect(decodeMessage(bytes, MAX_FRAMES)).to.deep.equal({ kind: 'frames', frames: decoded(acquire()) });
   });
 
-  it('answers any bytes with frames or a refusal, never with an exception', () => {
+  it('answers any bytes with frames or a refusal, never with an exception', async () => {
     const corrupted = fc
       .tuple(fc.constant(message(acquire(), acquire())), fc.array(fc.tuple(fc.nat(), fc.nat(255)), { maxLength: 4 }))
       .map(([valid, changes]) => {
@@ -263,7 +263,7 @@ describe('The frame decoder', () => {
         for (const [at, byte] of changes) bytes[at % bytes.length] = byte;
         return bytes;
       });
-    fc.assert(
+    await fc.assert(
       fc.property(fc.oneof(fc.uint8Array({ maxLength: 200 }), corrupted), (bytes) => {
         expect(decodeMessage(bytes, MAX_FRAMES).kind).to.be.oneOf(['frames', 'refused']);
       }),

@@ -1,6 +1,6 @@
 import { ErrorInfo, SessionResponse } from '@holdfast/protocol';
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import type { Failure } from '../../../../../server/src/core/failure.js';
 import type { Holder, Limits, ServerFrame } from '../../../../../server/src/core/frames.js';
 import type { LeaseId } from '../../../../../server/src/core/names.js';
@@ -94,8 +94,8 @@ const frame: fc.Arbitrary<ServerFrame> = fc.oneof(
 ) as fc.Arbitrary<ServerFrame>;
 
 describe('The frame encoder', () => {
-  it('keeps every frame, its id and its kind, in order', () => {
-    fc.assert(
+  it('keeps every frame, its id and its kind, in order', async () => {
+    await fc.assert(
       fc.property(fc.array(frame, { maxLength: 10 }), (frames) => {
         const { frames: wire } = SessionResponse.decode(encodeMessage(frames));
         const camel = (kind: string): string => kind.replaceAll(/_(.)/g, (_, letter: string) => letter.toUpperCase());
@@ -106,8 +106,8 @@ describe('The frame encoder', () => {
     );
   });
 
-  it('never exceeds its size estimate', () => {
-    fc.assert(
+  it('never exceeds its size estimate', async () => {
+    await fc.assert(
       fc.property(frame, (each) => {
         expect(encodeMessage([each]).length).to.be.at.most(frameSizeBound(each));
       }),

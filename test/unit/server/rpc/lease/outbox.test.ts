@@ -1,6 +1,6 @@
 import { SessionResponse } from '@holdfast/protocol';
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import type { ExtendedFrame, ServerFrame } from '../../../../../server/src/core/frames.js';
 import { MAX_OUT_MESSAGE_BYTES, Outbox } from '../../../../../server/src/rpc/lease/outbox.js';
 
@@ -126,12 +126,12 @@ describe('An outbox', () => {
       ]);
     });
 
-    it('always delivers each lease’s newest extension last', () => {
+    it('always delivers each lease’s newest extension last', async () => {
       const step = fc.oneof(
         fc.record({ do: fc.constant('extend'), leases: fc.uniqueArray(fc.nat(9), { minLength: 1 }) }),
         fc.record({ do: fc.constantFrom('answer', 'take') }),
       );
-      fc.assert(
+      await fc.assert(
         fc.property(fc.array(step, { maxLength: 40 }), (steps) => {
           const outbox = new Outbox();
           const newest = new Map<number, number>();

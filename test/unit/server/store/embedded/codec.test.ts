@@ -1,5 +1,5 @@
 import { expect } from 'chai';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { VirtualClock } from '#support/virtual-clock.js';
 import type { Hash, LeaseId, SessionId } from '../../../../../server/src/core/names.js';
 import { TokenSource } from '../../../../../server/src/store/embedded/leases/token-source.js';
@@ -34,22 +34,22 @@ const earlierRow = fc
 const state = fc.oneof(record, earlierRow);
 
 describe('the embedded store’s values on disk', () => {
-  it('survive a round trip', () => {
-    fc.assert(
+  it('survive a round trip', async () => {
+    await fc.assert(
       fc.property(state, (value) => {
         expect(decodeResource(encodeResource(value))).to.deep.equal(value);
       }),
     );
-    fc.assert(
+    await fc.assert(
       fc.property(token, (value) => {
         expect(decodeToken(encodeToken(value))).to.equal(value);
       }),
     );
   });
 
-  it('are refused when a byte was changed or is missing', () => {
+  it('are refused when a byte was changed or is missing', async () => {
     const damage = fc.record({ value: state, at: fc.nat(), flip: fc.integer({ min: 1, max: 255 }), cut: fc.boolean() });
-    fc.assert(
+    await fc.assert(
       fc.property(damage, ({ value, at, flip, cut }) => {
         const bytes = encodeResource(value);
         const index = at % bytes.length;

@@ -117,7 +117,7 @@ export class NodeCopy {
 
   async #noteOwn(all: readonly string[]): Promise<void> {
     const { begin, target } = this.plan;
-    for (let at = 0; at < all.length; ) {
+    for (let at = 0; at < all.length;) {
       const keys = all.slice(at, at + KEYS_PER_READ);
       const { locks = [] } = await this.#ask(target, { step: 'note', copier: begin.copier, keys });
       at += locks.length;

@@ -33,7 +33,7 @@ describe('the hint that another server released a lock on Redis', () => {
         () => waiter.acquire([{ ...acquireEntry('a', grantee('w')), waits: true }], ignore),
         () => holder.release([releaseEntry('a', 'h')], ignore),
       ]) {
-        step();
+        void step();
         await clock.advance(200);
       }
       await Promise.all([holder.close(), waiter.close()]);
