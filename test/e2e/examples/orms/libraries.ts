@@ -61,8 +61,9 @@ export const LIBRARIES: Readonly<Record<string, Library>> = {
       plugins: [new kysely.ParseJSONResultsPlugin(), new kysely.CamelCasePlugin()],
     })`,
     transaction: 'db.transaction().execute',
+    // Version 0.29 requires `options`. The spread keeps the types of 0.28 from refusing it.
     nested: `new kysely.Kysely({
-      dialect: new kysely.PostgresDialect({ pool: { connect: async () => client, end: async () => {} } }),
+      dialect: new kysely.PostgresDialect({ pool: { ...{ options: {} }, connect: async () => client, end: async () => {} } }),
     }).transaction().execute`,
     close: 'db.destroy()',
     mistakes: { db: 'adapter missing', '(text) => sql.raw(text)': 'must execute its statement' },
@@ -87,7 +88,6 @@ export const LIBRARIES: Readonly<Record<string, Library>> = {
     open: `await MikroORM.init({
       clientUrl: url,
       discovery: { warnWhenNoEntities: false },
-      driverOptions: { log: { warn: () => {} } },
     })`,
     transaction: 'db.em.fork().transactional',
     close: 'db.close()',
