@@ -7,7 +7,7 @@ import { Child } from '#support/child.js';
 import { FeatureDeployment } from '#support/features/feature-deployment.js';
 import { ROOT } from '#support/project-root.js';
 import { ProxyTls } from '#support/proxy-tls.js';
-import { BUILD_LIMIT_MS, jdbcUrl, MAVEN, newestJava, outputOf, QUICK_JVM } from '#support/sdks/java.js';
+import { BUILD_LIMIT_MS, jdbcUrl, MAVEN, outputOf, QUICK_JVM } from '#support/sdks/java.js';
 import { startServer } from '#support/server-process.js';
 
 const [CLIENT_JAR, SPRING_JAR] = ['build/java/holdfast-client.jar', 'build/java/holdfast-spring.jar'];
@@ -20,9 +20,8 @@ const CLIENT_TESTS = [
   'CommonPoolTest',
   'OutOfMemoryTest',
   'ScheduleTest',
+  'VirtualThreadTest',
 ];
-/** With fewer processors, Java 17 runs the stages of a CompletableFuture outside the common pool. */
-const FOUR_PROCESSORS = '-XX:ActiveProcessorCount=4';
 /** These run inside web requests, where open-in-view matters. */
 const JPA_TESTS = ['FencedTransactionsTest', 'JpaTransactionsTest', 'KeptLeasesTest', 'SpringOnceTest'];
 const SPRING_TESTS = [
@@ -82,11 +81,15 @@ describe('the Java SDK', function () {
   });
 
   /** Runs JUnit tests against the finished jars. */
-  async function junit(tests: readonly string[], further: readonly string[] = [], java = ['java']): Promise<void> {
+  async function junit(
+    tests: readonly string[],
+    further: readonly string[] = [],
+    flags: readonly string[] = [],
+  ): Promise<void> {
     runs += 1;
     const classes = tls.authority.path(`classes-${runs}`);
     const classpath = ['-cp', [classes, CLIENT_JAR, SPRING_JAR, await libraries('junit'), ...further].join(':')];
-    const javac = ['javac', ...QUICK_JVM.map((flag) => `-J${flag}`), '--release', '17', '-encoding', 'UTF-8'];
+    const javac = ['javac', ...QUICK_JVM.map((flag) => `-J${flag}`), '--release', '25'];
     const files = tests.map((test) => `${SOURCES}/e2e/${test}.java`);
     await outputOf([...javac, ...classpath, '-sourcepath', SOURCES, '-d', classes, ...files]);
     const resolver = [`-Djdk.net.hosts.file=${classes}/hosts`, '-Dsun.net.inetaddr.ttl=0'];
@@ -97,11 +100,12 @@ describe('the Java SDK', function () {
       '--disable-ansi-colors',
     ];
     const selection = ['--config=junit.jupiter.execution.timeout.default=2m', ...tests.map((test) => `-c=e2e.${test}`)];
-    const jvm = [...java, ...QUICK_JVM, FOUR_PROCESSORS, ...resolver];
+    const jvm = ['java', ...flags, ...QUICK_JVM, ...resolver];
     const run = new Child([...jvm, ...classpath, ...launcher, ...selection], { cwd: ROOT, env });
     const { code } = await run.exits(BUILD_LIMIT_MS);
     // The failures come first, because the summary of a suite shows only the start of a message.
     expect(code, `${/^Failures \(.*/ms.exec(run.stdout) ?? ''}${run.output}`).to.equal(0);
+    expect(run.stderr, 'Unsafe or native access').not.to.match(/^WARNING: .* has been called by holdfast\..*/m);
     for (const [line] of run.stdout.matchAll(/^increments kept.*|\d+ tests successful/gm)) console.log(line);
   }
 
@@ -174,17 +178,16 @@ describe('the Java SDK', function () {
       junit(
         [...JPA_TESTS, 'IncrementsTest'],
         [await libraries('boot,boot-redis', ...flags)],
-        ['java', '-Dspring.jpa.open-in-view=false'],
+        ['-Dspring.jpa.open-in-view=false'],
       ));
   }
 
-  it('works on the newest Java, with virtual threads and without Unsafe', async () =>
-    junit([...CLIENT_TESTS, 'VirtualThreadTest'], [], [await newestJava(), '--sun-misc-unsafe-memory-access=deny']));
+  it('works without Unsafe', () => junit(CLIENT_TESTS, [], ['--sun-misc-unsafe-memory-access=deny']));
 
   for (const [grpc, protobuf] of [
     ['1.60.0', '3.25.1'],
-    ['1.85.1', '4.26.1'],
-    ['1.85.1', '4.36.2'],
+    ['1.86.0', '4.26.1'],
+    ['1.86.0', '4.37.1'],
   ]) {
     it(`works beside gRPC ${grpc} and protobuf ${protobuf}`, async () =>
       junit(

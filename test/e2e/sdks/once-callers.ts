@@ -78,7 +78,7 @@ export async function compileJava(source: string, folder: string, ...mavenFlags:
   const libraries = await outputOf(['scripts/tools/java-libraries', 'boot,worker', ...mavenFlags]);
   const classpath = ['-cp', `${folder}:build/java/holdfast-client.jar:build/java/holdfast-spring.jar:${libraries}`];
   await outputOf(['javac', ...QUICK_JVM.map((flag) => `-J${flag}`), ...classpath, '-d', folder, source]);
-  return ['java', ...QUICK_JVM, '-Dfile.encoding=UTF-8', ...classpath];
+  return ['java', ...QUICK_JVM, ...classpath];
 }
 
 export class Caller {

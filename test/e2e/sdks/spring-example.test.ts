@@ -11,7 +11,7 @@ import { blocksOf, pageText } from '#support/markdown-blocks.js';
 import { startNginx } from '#support/nginx.js';
 import { ROOT } from '#support/project-root.js';
 import { ProxyTls } from '#support/proxy-tls.js';
-import { BUILD_LIMIT_MS, jdbcUrl, MAVEN, newestJava, outputOf, QUICK_JVM } from '#support/sdks/java.js';
+import { BUILD_LIMIT_MS, jdbcUrl, MAVEN, outputOf, QUICK_JVM } from '#support/sdks/java.js';
 
 const EXAMPLE = 'examples/spring-counter';
 const [GUIDE, TESTING] = ['docs/guides/java.md', 'docs/guides/testing-your-code.md'];
@@ -142,9 +142,9 @@ describe('the Spring example, built from the release archive, with three replica
     };
   }
 
-  function launch(boot: Boot, java: string, name: string, ...flags: readonly string[]): Child {
+  function launch(boot: Boot, name: string, ...flags: readonly string[]): Child {
     const command = [
-      java,
+      'java',
       ...QUICK_JVM,
       '-jar',
       'target/counter-1.jar',
@@ -157,8 +157,8 @@ describe('the Spring example, built from the release archive, with three replica
   }
 
   /** Starts an instance, and three callers that increment a counter there until it ends. */
-  async function startLoaded(boot: Boot, java: string, name: string, threads: string): Promise<Service> {
-    const child = launch(boot, java, name, `--spring.threads.virtual.enabled=${threads === 'virtual'}`);
+  async function startLoaded(boot: Boot, name: string, threads: string): Promise<Service> {
+    const child = launch(boot, name, `--spring.threads.virtual.enabled=${threads === 'virtual'}`);
     const port = await child.until('Tomcat', () => /started on port (\d+)/.exec(child.output)?.[1], 3 * PATIENCE_MS);
     const service: Service = { name, child, totals: [], failures: [] };
     const call = async (): Promise<void> => {
@@ -234,7 +234,7 @@ describe('the Spring example, built from the release archive, with three replica
       await query(
         `create table orders as select 42 as id, 'new' as state; select holdfast_guard.require_guard('orders')`,
       );
-      const child = launch(boot, 'java', 'guide', '--spring.profiles.active=guide');
+      const child = launch(boot, 'guide', '--spring.profiles.active=guide');
       const printed = /fencing token \d+.*accounts\/7, accounts\/9.*on gpus.*shipped, and UP.*on relay/s;
       await child.until('the snippets', () => printed.test(child.output) || undefined, 3 * PATIENCE_MS);
       expect(await query('select state from orders')).to.deep.equal([{ state: 'shipped' }]);
@@ -244,7 +244,7 @@ describe('the Spring example, built from the release archive, with three replica
   }
 
   it("fails its start with the guide's check and a wrong token", async () => {
-    const child = launch(4, 'java', 'guide', '--spring.profiles.active=guide', '--holdfast.access-token=wrong');
+    const child = launch(4, 'guide', '--spring.profiles.active=guide', '--holdfast.access-token=wrong');
     expect((await child.exits(3 * PATIENCE_MS)).code).to.equal(1);
     expect(child.output).to.contain('RefusedException').and.not.contain('Tomcat started');
   });
@@ -255,8 +255,7 @@ describe('the Spring example, built from the release archive, with three replica
     [3, 'platform'],
   ] as const) {
     it(`loses no increment through killed servers, a frozen holder and a deploy, on Boot ${boot} and ${threads} threads`, async () => {
-      const java = threads === 'virtual' ? await newestJava() : 'java';
-      const old = await Promise.all(['first', 'second'].map((name) => startLoaded(boot, java, name, threads)));
+      const old = await Promise.all(['first', 'second'].map((name) => startLoaded(boot, name, threads)));
       await progress(...old);
       for (const number of [1, 2, 3]) {
         await deployment.server(number).kill();
@@ -272,7 +271,7 @@ describe('the Spring example, built from the release archive, with three replica
       await progress(...old);
       expect(new Set(frozen.failures)).to.deep.equal(new Set(['try again later']));
 
-      const next = await startLoaded(boot, java, 'next', threads);
+      const next = await startLoaded(boot, 'next', threads);
       const services = [...old, next];
       for (const { child, failures } of services) {
         await progress(next);

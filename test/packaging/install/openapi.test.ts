@@ -17,6 +17,7 @@ import { runIn, suiteFolder } from './support/dist.js';
 const PAGE = 'docs/guides/generate-a-client.md';
 const METHODS_PAGE = 'docs/reference/http-methods.md';
 const CALLER = join(ROOT, 'test/packaging/install/java/Call.java');
+const WITH_JAVA = join(ROOT, 'scripts/tools/with-java');
 const PATHS = Object.keys(JSON.parse(pageText('proto/openapi.json')).paths);
 const HTTP = ['--http-listen', '127.0.0.1:0'];
 const TIME = /^\d{4}-\d\d-\d\dT[\d:.]+Z$/;
@@ -54,28 +55,30 @@ describe(`the Java client of ${PAGE}`, function () {
 
   async function classpathOf(pom: string): Promise<string> {
     const file = join(folder, 'classpath');
-    await runIn(folder, 'mvn', '--quiet', '--file', pom, 'dependency:build-classpath', `-Dmdep.outputFile=${file}`);
+    const goal = ['dependency:build-classpath', `-Dmdep.outputFile=${file}`];
+    await runIn(folder, WITH_JAVA, 'mvn', '--quiet', '--file', pom, ...goal);
     return readFileSync(file, 'utf8');
   }
 
   function start(...args: readonly (string | number)[]): JavaProgram {
     const flags = ['-XX:TieredStopAtLevel=1', '-cp', classpath, ...args.map(String)];
-    const child = spawn('java', flags, { cwd: project, stdio: ['pipe', 'pipe', 'inherit'] });
+    const child = spawn(WITH_JAVA, ['java', ...flags], { cwd: project, stdio: ['pipe', 'pipe', 'inherit'] });
     children.push(child);
     const lines = createInterface(child.stdout)[Symbol.asyncIterator]();
     return { send: (line) => child.stdin.write(`${line}\n`), nextLine: async () => (await lines.next()).value };
   }
 
   before(async () => {
-    requireTools('curl', 'javac', 'mvn');
+    requireTools('curl');
     server = await startServer({ args: HTTP });
-    await runIn(folder, 'sh', '-ec', commandsWith('openapi.json').replaceAll('http://localhost:7422', server.httpUrl));
+    const commands = commandsWith('openapi.json').replaceAll('http://localhost:7422', server.httpUrl);
+    await runIn(folder, WITH_JAVA, 'sh', '-ec', commands);
     classpath = `classes:${await classpathOf(join(project, 'pom.xml'))}`;
     const generated = readdirSync(join(project, 'src/main'), { recursive: true, encoding: 'utf8' });
     const sources = generated.filter((file) => file.endsWith('.java')).map((file) => join('src/main', file));
-    const javac = (...args: string[]) => runIn(project, 'javac', '-cp', classpath, '-d', 'classes', ...args);
+    const javac = (...args: string[]) => runIn(project, WITH_JAVA, 'javac', '-cp', classpath, '-d', 'classes', ...args);
     await javac('-nowarn', ...sources);
-    await javac('--release', '17', '-Xlint:all', '-Werror', CALLER);
+    await javac('--release', '25', '-Xlint:all', '-Werror', CALLER);
   });
   afterEach(() => Promise.all(children.splice(0).map((child) => child.kill('SIGKILL') && once(child, 'exit'))));
   after(() => server.stop());

@@ -8,13 +8,34 @@
   <packaging>pom</packaging>
 
   <properties>
-    <boot.version>4.2.0</boot.version>
-    <grpc.version>1.60.0</grpc.version>
-    <protobuf.version>3.25.1</protobuf.version>
+    <boot.version>4.2.1</boot.version>
+    <grpc.version>1.86.0</grpc.version>
+    <protobuf.version>4.37.1</protobuf.version>
   </properties>
 
   <build>
     <plugins>
+      <plugin>
+        <artifactId>maven-enforcer-plugin</artifactId>
+        <version>3.8.0</version>
+        <executions>
+          <execution>
+            <goals>
+              <goal>enforce</goal>
+            </goals>
+          </execution>
+        </executions>
+        <configuration>
+          <rules>
+            <requireJavaVersion>
+              <version>25</version>
+            </requireJavaVersion>
+            <requireMavenVersion>
+              <version>3.10</version>
+            </requireMavenVersion>
+          </rules>
+        </configuration>
+      </plugin>
       <plugin>
         <artifactId>maven-dependency-plugin</artifactId>
         <version>3.11.0</version>
@@ -36,11 +57,10 @@
     <profile>
       <id>linter</id>
       <dependencies>
-        <!-- Later versions need Java 21. -->
         <dependency>
           <groupId>com.google.errorprone</groupId>
           <artifactId>error_prone_core</artifactId>
-          <version>2.42.0</version>
+          <version>2.54.0</version>
         </dependency>
         <dependency>
           <groupId>com.uber.nullaway</groupId>
@@ -55,7 +75,7 @@
         <dependency>
           <groupId>com.github.siom79.japicmp</groupId>
           <artifactId>japicmp</artifactId>
-          <version>0.27.0</version>
+          <version>1.1.0</version>
         </dependency>
       </dependencies>
     </profile>
@@ -195,7 +215,7 @@
         <dependency>
           <groupId>io.etcd</groupId>
           <artifactId>jetcd-core</artifactId>
-          <version>0.8.6</version>
+          <version>0.8.7</version>
         </dependency>
         <dependency>
           <groupId>com.google.code.gson</groupId>
@@ -210,7 +230,7 @@
         <dependency>
           <groupId>org.redisson</groupId>
           <artifactId>redisson</artifactId>
-          <version>4.8.0</version>
+          <version>4.9.0</version>
         </dependency>
         <dependency>
           <groupId>com.google.code.gson</groupId>

@@ -31,7 +31,7 @@ const CURRENT = {
   'go-grpc': { command: [join(BUILT_WORKERS, 'go-worker')], transport: 'grpc', lacks: ['partitions'] },
   java: {
     command: ['java', `@${join(ROOT, 'build/java/worker.args')}`],
-    // Java 17 decodes its arguments and encodes its output by the locale.
+    // Java decodes its arguments and encodes its output by the locale.
     env: { LC_ALL: 'C.UTF-8' },
     transport: 'grpc',
     lacks: ['unrecordedTicks', 'runScheduled', 'once', 'partitions', 'preferFirst'],

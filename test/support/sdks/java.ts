@@ -18,11 +18,6 @@ export async function outputOf(command: readonly string[], options: SpawnOptions
   return child.stdout.trim();
 }
 
-/** Resolves to a `java` that has virtual threads. It needs micromamba. */
-export async function newestJava(): Promise<string> {
-  return join(await outputOf(['flock', 'build/jdk.lock', 'scripts/tools/conda-tools', 'newest-java']), 'java');
-}
-
 export function jdbcUrl(postgresUrl: string): string {
   const { host, password, pathname, username } = new URL(postgresUrl);
   return `jdbc:postgresql://${host}${pathname}?user=${username}&password=${password}`;

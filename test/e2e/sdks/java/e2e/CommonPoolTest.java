@@ -17,9 +17,7 @@ class CommonPoolTest extends Fixture {
 
     @BeforeAll
     static void requireThePool() {
-        assertThat(new CompletableFuture<>().defaultExecutor())
-                .as("with -XX:ActiveProcessorCount=4")
-                .isSameAs(ForkJoinPool.commonPool());
+        assertThat(new CompletableFuture<>().defaultExecutor()).isSameAs(ForkJoinPool.commonPool());
     }
 
     private static CompletableFuture<Void> all(int count, Supplier<CompletableFuture<?>> task) {

@@ -6,16 +6,13 @@ import holdfast.client.Lease;
 import holdfast.client.Request;
 import java.util.Collections;
 import java.util.concurrent.Callable;
-import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 import org.junit.jupiter.api.Test;
 
-/** Needs Java 21. It is compiled for 17, like the other tests. */
 class VirtualThreadTest extends Fixture {
     @Test
     void aLeaseSurvivesWhileBusyVirtualThreadsOccupyEveryCarrier() throws Exception {
-        var threads = (ExecutorService)
-                Executors.class.getMethod("newVirtualThreadPerTaskExecutor").invoke(null);
+        var threads = Executors.newVirtualThreadPerTaskExecutor();
         try (Lease lease = threads.submit(
                         () -> connect(SERVER).acquire(Request.exclusive(name).ttl(TTL)))
                 .get()) {

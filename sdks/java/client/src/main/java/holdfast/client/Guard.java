@@ -27,20 +27,6 @@ public final class Guard {
     /** A frozen predecessor can use up its limit twice: in a statement, and in the pause after it. */
     private static final int WAIT_FACTOR = 3;
 
-    /**
-     * The connection check lets a waiting backend notice a closed socket, on the systems that have it. Only
-     * tcp_user_timeout ends a backend that is blocked in sending rows.
-     */
-    private static final String STATEMENTS = """
-            set local holdfast.guard = 'on';
-            select set_config('client_connection_check_interval', '250', true)
-              where current_setting('client_connection_check_interval', true) is not null and version() ~ 'linux';
-            set local idle_in_transaction_session_timeout = %1$s;
-            set local tcp_user_timeout = %1$s;
-            set local statement_timeout = %2$s;
-            select holdfast_guard.pass(array[%3$s]::text[], array[%4$s]::bigint[], %5$s);
-            set local statement_timeout = %1$s""";
-
     private static final String FAIL_TRANSACTION = "do $$ begin raise exception"
             + " 'holdfast: lease lost, so this transaction cannot commit' using errcode = 'HF001'; end $$";
     private static final int FAIL_WITHIN_MS = 5_000;
@@ -113,12 +99,22 @@ public final class Guard {
             // Each permit has its own sequence of tokens.
             terms.slots().forEach(slot -> rows.add(quote(name + " (permit " + slot + ")")));
         }
-        return STATEMENTS.formatted(
-                Math.min(limitMs, Integer.MAX_VALUE),
-                Math.min(WAIT_FACTOR * Math.max(limitMs, terms.ttlMs), Integer.MAX_VALUE),
-                String.join(", ", rows),
-                String.join(", ", Collections.nCopies(rows.size(), Long.toString(terms.token()))),
-                quote(terms.namespace));
+        // The connection check lets a waiting backend notice a closed socket, on the systems that have it. Only
+        // tcp_user_timeout ends a backend that is blocked in sending rows.
+        return """
+                set local holdfast.guard = 'on';
+                select set_config('client_connection_check_interval', '250', true)
+                  where current_setting('client_connection_check_interval', true) is not null and version() ~ 'linux';
+                set local idle_in_transaction_session_timeout = %1$s;
+                set local tcp_user_timeout = %1$s;
+                set local statement_timeout = %2$s;
+                select holdfast_guard.pass(array[%3$s]::text[], array[%4$s]::bigint[], %5$s);
+                set local statement_timeout = %1$s""".formatted(
+                        Math.min(limitMs, Integer.MAX_VALUE),
+                        Math.min(WAIT_FACTOR * Math.max(limitMs, terms.ttlMs), Integer.MAX_VALUE),
+                        String.join(", ", rows),
+                        String.join(", ", Collections.nCopies(rows.size(), Long.toString(terms.token()))),
+                        quote(terms.namespace));
     }
 
     /** Quotes text so that neither the server's settings nor JDBC's escapes can change its meaning. */

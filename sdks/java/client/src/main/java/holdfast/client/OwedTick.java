@@ -224,7 +224,8 @@ final class OwedTick {
 
     OutcomeUnknownException unknown(String what, @Nullable Throwable cause) {
         String message =
-                "outcome unknown: the tick of %s at %s %s; check whether its work was done, and settle the key %s";
-        return new OutcomeUnknownException(message.formatted(job.name(), Instant.ofEpochMilli(at), what, key), cause);
+                "outcome unknown: the tick of %s at %s %s; check whether its work was done, and settle the key %s"
+                        .formatted(job.name(), Instant.ofEpochMilli(at), what, key);
+        return new OutcomeUnknownException(message, cause);
     }
 }

@@ -60,15 +60,16 @@ final class JobBeans implements SmartLifecycle {
         beans.forEach((bean, job) -> {
             String other = owners.put(job.name(), bean);
             if (other != null) {
-                String message = "duplicate job %s: the beans %s and %s have that name; give each job its own";
-                throw new IllegalStateException(message.formatted(job.name(), other, bean));
+                throw new IllegalStateException(
+                        "duplicate job %s: the beans %s and %s have that name; give each job its own"
+                                .formatted(job.name(), other, bean));
             }
             String expression = job.cronExpression().orElse("");
             CronDialects.check(job.name(), expression);
             String difference = SpringCron.findDifference(expression);
             if (difference != null) {
-                String message = "invalid cron of the job %s: in \"%s\", %s";
-                throw new IllegalArgumentException(message.formatted(job.name(), expression, difference));
+                throw new IllegalArgumentException(
+                        "invalid cron of the job %s: in \"%s\", %s".formatted(job.name(), expression, difference));
             }
         });
         return List.copyOf(beans.values());

@@ -41,9 +41,14 @@ public final class CronDialects {
         } else {
             return;
         }
-        String message = "job %s: ambiguous cron expression: in \"%s\", %s. Write \"%s\" to keep these ticks%s";
-        throw new IllegalArgumentException(message.formatted(
-                job, text, reason, keep, other == null ? "" : ", or \"" + other + "\" for the other meaning"));
+        throw new IllegalArgumentException(
+                "job %s: ambiguous cron expression: in \"%s\", %s. Write \"%s\" to keep these ticks%s"
+                        .formatted(
+                                job,
+                                text,
+                                reason,
+                                keep,
+                                other == null ? "" : ", or \"" + other + "\" for the other meaning"));
     }
 
     /** Reads the last field with Sunday as 1. Returns null if it has a step, or is not valid in that dialect. */

@@ -56,7 +56,7 @@ abstract class VirtualWorld implements Ports {
     Session session;
 
     private final Queue<Task> tasks =
-            new PriorityQueue<>(Comparator.comparingLong(Task::at).thenComparing(Task::number));
+            new PriorityQueue<>(Comparator.comparingLong(Task::at).thenComparingInt(Task::number));
     private final Random random = new Random(1);
     private long clock;
     private int planned;
@@ -117,7 +117,7 @@ abstract class VirtualWorld implements Ports {
     }
 
     Server server() {
-        return dialed.get(dialed.size() - 1);
+        return dialed.getLast();
     }
 
     /** Breaks the stream, and accepts the next one. */
@@ -342,7 +342,7 @@ abstract class VirtualWorld implements Ports {
         }
 
         ClientFrame last() {
-            return frames.get(frames.size() - 1);
+            return frames.getLast();
         }
 
         List<ResumeEntry> entries() {
