@@ -120,7 +120,7 @@ final class Generator {
         var locks = new ArrayList<AutoCloseable>();
         long before = usedHeap();
         while (locks.size() < count) {
-            locks.add(lockers.get(0).lock("bench/held/" + locks.size()));
+            locks.add(lockers.getFirst().lock("bench/held/" + locks.size()));
         }
         long growth = usedHeap() - before;
         for (AutoCloseable lock : locks) {

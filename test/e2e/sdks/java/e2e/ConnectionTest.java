@@ -52,7 +52,7 @@ class ConnectionTest extends Fixture {
             first.cut();
             eventually(() -> second.connections.get() > 0);
             first.close();
-            assertThat(moving.holders(name).get(0).token()).isEqualTo(lease.token());
+            assertThat(moving.holders(name).getFirst().token()).isEqualTo(lease.token());
         }
     }
 

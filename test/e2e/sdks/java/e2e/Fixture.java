@@ -31,7 +31,7 @@ abstract class Fixture {
     final Holdfast rival = connect(SERVER);
 
     <T extends AutoCloseable> T own(T resource) {
-        owned.add(0, resource);
+        owned.addFirst(resource);
         return resource;
     }
 
@@ -81,7 +81,7 @@ abstract class Fixture {
 
     static void sleep(Duration duration) {
         try {
-            Thread.sleep(duration.toMillis());
+            Thread.sleep(duration);
         } catch (InterruptedException interrupt) {
             throw new AssertionError(interrupt);
         }

@@ -140,7 +140,7 @@ class JobShutdownTest extends JobFixture {
         var job = owed().runs((lease, tick) -> {
             events.add("started");
             announced.await();
-            var unused = inThread(() -> {
+            var _ = inThread(() -> {
                 sleep(Duration.ofSeconds(2));
                 foreign.close();
                 return true;

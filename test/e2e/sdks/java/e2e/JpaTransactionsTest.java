@@ -26,7 +26,7 @@ class JpaTransactionsTest extends JpaFixture {
         blocker.setAutoCommit(false);
         own(blocker.createStatement()).execute("update tally set total = 100 where id = '" + name + "'");
         Function<Lease, Integer> work = lease -> {
-            var unused = inThread(() -> {
+            var _ = inThread(() -> {
                 lease.awaitStop(PATIENCE);
                 blocker.commit();
                 return null;

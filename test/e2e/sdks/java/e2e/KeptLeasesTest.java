@@ -70,7 +70,7 @@ class KeptLeasesTest extends JpaFixture {
         loopOf(bean).execute(thaw::join);
         var wasSecondHeld = inThread(() -> {
             try {
-                eventually(() -> !leases.get(0).isHeld() && holder.getState() == Thread.State.TIMED_WAITING);
+                eventually(() -> !leases.getFirst().isHeld() && holder.getState() == Thread.State.TIMED_WAITING);
                 return leases.get(1).isHeld();
             } finally {
                 thaw.complete(true);

@@ -157,7 +157,7 @@ class LifetimeTest extends Fixture {
     void aLockWhoseWorkOutlastsTheCloseExpires() throws Exception {
         var finish = new CountDownLatch(1);
         var granted = new LinkedBlockingQueue<Lease>();
-        var unused = workUntil(finish, Request.exclusive(name).ttl(Duration.ofSeconds(15)), granted);
+        var _ = workUntil(finish, Request.exclusive(name).ttl(Duration.ofSeconds(15)), granted);
         Lease lease = granted.take();
         client.close();
         assertThat(rival.tryAcquire(Request.exclusive(name).waitUpTo(Duration.ofSeconds(1))))

@@ -71,7 +71,7 @@ class ShutdownTest extends Fixture {
             client.acquire(name).close();
             events.add("job locked again");
         };
-        var unused = scheduler.schedule(job, Instant.now());
+        var _ = scheduler.schedule(job, Instant.now());
         assertThat(events.take()).isEqualTo("job started");
         var address = URI.create("http://127.0.0.1:" + context.getEnvironment().getProperty("local.server.port"));
         var response = HttpClient.newHttpClient()

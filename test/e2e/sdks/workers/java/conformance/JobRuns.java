@@ -135,7 +135,7 @@ final class JobRuns {
         if (!hasRun.getAndSet(true) && (first.step().equals("run") || "acts".equals(first.work()))) {
             followActs(lease);
         } else {
-            Thread.sleep(seconds(first.lasts()).toMillis());
+            Thread.sleep(seconds(first.lasts()));
             emit("freed", Map.of("name", first.name(), "at", at.toEpochMilli()));
         }
     }

@@ -156,7 +156,7 @@ public final class Worker {
     private static void useTestAddresses(Job job) throws IOException {
         String addresses = System.getenv("TEST_ADDRESSES");
         if (addresses != null) {
-            String host = job.servers().get(0).replaceFirst(":.*", "");
+            String host = job.servers().getFirst().replaceFirst(":.*", "");
             Path hosts = Files.createTempFile(Path.of(job.ca()).getParent(), "hosts", "");
             Files.writeString(hosts, (addresses + ",").replace(",", " " + host + "\n"));
             System.setProperty("jdk.net.hosts.file", hosts.toString());
@@ -221,7 +221,7 @@ public final class Worker {
     }
 
     private List<?> holders() {
-        return client.holders(job.names().get(0)).stream()
+        return client.holders(job.names().getFirst()).stream()
                 .map(holder -> Arrays.<Object>asList(
                         holder.clientName(),
                         holder.value(),
@@ -287,7 +287,7 @@ public final class Worker {
             case "close" ->
                 () -> {
                     threads.execute(() -> client.shutdown(seconds(step.grace())));
-                    threads.submit(() -> client.acquire(job.names().get(0)).close())
+                    threads.submit(() -> client.acquire(job.names().getFirst()).close())
                             .get();
                 };
             default -> throw new UnsupportedOperationException(step.step());
@@ -345,7 +345,7 @@ public final class Worker {
     }
 
     private void contend() throws Exception {
-        Request own = Request.exclusive(job.names().get(0) + "/" + job.name());
+        Request own = Request.exclusive(job.names().getFirst() + "/" + job.name());
         try (Lease kept = client.acquire(job.keptTtl() == null ? own : own.ttl(seconds(job.keptTtl())))) {
             var tasks = IntStream.range(0, job.tasks())
                     .mapToObj(task -> threads.submit(this::takeTurns))

@@ -94,28 +94,22 @@ final class Fingerprint {
                 .substring(0, HASH_LENGTH);
     }
 
-    /** Writes canonical JSON (RFC 8785). It refuses fractions, which Java 17 does not print as JavaScript does. */
+    /** Writes canonical JSON (RFC 8785). It refuses fractions, which Java does not print as JavaScript does. */
     private static String canonical(@Nullable Object value) {
-        if (value instanceof String string) {
-            return string.codePoints().mapToObj(Fingerprint::escape).collect(joining("", "\"", "\""));
-        }
-        if (value instanceof List<?> list) {
-            return list.stream().map(Fingerprint::canonical).collect(joining(",", "[", "]"));
-        }
-        if (value instanceof Map<?, ?> map) {
-            return sorted(map).entrySet().stream()
-                    .map(member -> canonical(member.getKey()) + ":" + canonical(member.getValue()))
-                    .collect(joining(",", "{", "}"));
-        }
-        boolean isInteger = value instanceof Integer
-                || value instanceof Long
-                || value instanceof Short
-                || value instanceof BigInteger;
-        if (value == null || value instanceof Boolean || isInteger) {
-            return String.valueOf(value);
-        }
-        throw new IllegalArgumentException("invalid fingerprint: cannot compare a "
-                + value.getClass().getName() + "; use only strings, integers, booleans, nulls, lists and maps");
+        return switch (value) {
+            case null -> "null";
+            case Boolean _, Short _, Integer _, Long _, BigInteger _ -> value.toString();
+            case String string ->
+                string.codePoints().mapToObj(Fingerprint::escape).collect(joining("", "\"", "\""));
+            case List<?> list -> list.stream().map(Fingerprint::canonical).collect(joining(",", "[", "]"));
+            case Map<?, ?> map ->
+                sorted(map).entrySet().stream()
+                        .map(member -> canonical(member.getKey()) + ":" + canonical(member.getValue()))
+                        .collect(joining(",", "{", "}"));
+            default ->
+                throw new IllegalArgumentException("invalid fingerprint: cannot compare a "
+                        + value.getClass().getName() + "; use only strings, integers, booleans, nulls, lists and maps");
+        };
     }
 
     private static Map<String, @Nullable Object> sorted(Map<?, ?> map) {

@@ -89,7 +89,7 @@ final class Latch<T> {
         @Override
         public boolean block() {
             try {
-                var unused = done.await(nanos, TimeUnit.NANOSECONDS);
+                var _ = done.await(nanos, TimeUnit.NANOSECONDS);
             } catch (InterruptedException interrupt) {
                 Thread.currentThread().interrupt();
             }

@@ -55,7 +55,7 @@ final class SessionJobPorts implements JobPorts {
 
     @Override
     public void later(long ms, Runnable task) {
-        var unused = timers.schedule(task, ms, TimeUnit.MILLISECONDS);
+        var _ = timers.schedule(task, ms, TimeUnit.MILLISECONDS);
     }
 
     @Override
@@ -99,7 +99,7 @@ final class SessionJobPorts implements JobPorts {
                 onEnd.accept(stored.isDone() && stored.get());
             }
         };
-        var unused = declarations.schedule(task, delayMs, TimeUnit.MILLISECONDS);
+        var _ = declarations.schedule(task, delayMs, TimeUnit.MILLISECONDS);
     }
 
     @Override

@@ -129,7 +129,7 @@ final class Withdrawals {
             last.addAll(beginning);
             pending.values().forEach(entry -> last.add(entry.attempt));
         }
-        var unused = last.stream().allMatch(attempt -> send(attempt, LAST_TRY_MS));
+        var _ = last.stream().allMatch(attempt -> send(attempt, LAST_TRY_MS));
     }
 
     private boolean send(IntentAttempt attempt, long limitMs) {

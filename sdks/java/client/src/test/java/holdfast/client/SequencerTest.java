@@ -23,7 +23,7 @@ class SequencerTest {
             String why) {
         Protected resource() {
             boolean isLock = slots == null || slots.isEmpty();
-            return (isLock ? Protected.lock(names.toArray(String[]::new)) : Protected.semaphore(names.get(0)))
+            return (isLock ? Protected.lock(names.toArray(String[]::new)) : Protected.semaphore(names.getFirst()))
                     .namespace(namespace);
         }
 

@@ -165,30 +165,36 @@ final class VirtualJobs implements JobPorts {
     }
 
     private Object answer(Object request) {
-        if (request instanceof GetTicksRequest get) {
-            // Every expression means hourly.
-            var response = GetTicksResponse.newBuilder();
-            for (int hour = 0; hour <= 25; hour++) {
-                response.addTicksMs(get.getAtMs() / HOUR * HOUR + hour * HOUR);
+        return switch (request) {
+            case GetTicksRequest get -> {
+                // Every expression means hourly.
+                var response = GetTicksResponse.newBuilder();
+                for (int hour = 0; hour <= 25; hour++) {
+                    response.addTicksMs(get.getAtMs() / HOUR * HOUR + hour * HOUR);
+                }
+                yield response.build();
             }
-            return response.build();
-        } else if (request instanceof GetRequest get) {
-            Intent known = records.getOrDefault(get.getKey(), Intent.getDefaultInstance());
-            return GetResponse.newBuilder()
-                    .setIntent(known)
-                    .setKeepMs(168 * HOUR)
-                    .build();
-        } else if (request instanceof BeginRequest begin) {
-            return BeginResponse.newBuilder().setIntent(begin(begin)).build();
-        } else if (request instanceof CompleteRequest complete) {
-            boolean isRecorded =
-                    finish(complete.getAttempt(), Intent.newBuilder().setState(State.STATE_DONE));
-            return CompleteResponse.newBuilder().setRecorded(isRecorded).build();
-        }
-        var fail = (FailRequest) request;
-        var failed = Intent.newBuilder().setState(State.STATE_FAILED).setFailure(fail.getFailure());
-        boolean isRecorded = finish(fail.getAttempt(), fail.hasFailure() ? failed : null);
-        return FailResponse.newBuilder().setRecorded(isRecorded).build();
+            case GetRequest get -> {
+                Intent known = records.getOrDefault(get.getKey(), Intent.getDefaultInstance());
+                yield GetResponse.newBuilder()
+                        .setIntent(known)
+                        .setKeepMs(168 * HOUR)
+                        .build();
+            }
+            case BeginRequest begin ->
+                BeginResponse.newBuilder().setIntent(begin(begin)).build();
+            case CompleteRequest complete -> {
+                boolean isRecorded =
+                        finish(complete.getAttempt(), Intent.newBuilder().setState(State.STATE_DONE));
+                yield CompleteResponse.newBuilder().setRecorded(isRecorded).build();
+            }
+            case FailRequest fail -> {
+                var failed = Intent.newBuilder().setState(State.STATE_FAILED).setFailure(fail.getFailure());
+                boolean isRecorded = finish(fail.getAttempt(), fail.hasFailure() ? failed : null);
+                yield FailResponse.newBuilder().setRecorded(isRecorded).build();
+            }
+            default -> throw new AssertionError("unexpected request: " + request);
+        };
     }
 
     private Intent begin(BeginRequest request) {

@@ -68,7 +68,7 @@ public final class SessionStream {
     public void onMessage(List<ServerFrame> frames) {
         Link link = session.link;
         if (this == link.dialing && !frames.isEmpty()) {
-            link.onOpened(this, frames.get(0).getOpened());
+            link.onOpened(this, frames.getFirst().getOpened());
         }
         heartbeats.onMessage();
         for (ServerFrame frame : frames) {

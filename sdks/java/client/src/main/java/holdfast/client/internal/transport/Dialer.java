@@ -151,7 +151,7 @@ public final class Dialer {
     }
 
     private void callNowhere(@Nullable SSLContext tls) {
-        ManagedChannel channel = newChannel(servers.get(0), new SocketAddress() {}, tls);
+        ManagedChannel channel = newChannel(servers.getFirst(), new SocketAddress() {}, tls);
         try {
             LockServiceGrpc.newBlockingStub(channel).getHolders(GetHoldersRequest.getDefaultInstance());
         } finally {

@@ -156,10 +156,10 @@ class LeasesTest extends VirtualWorld {
                 .extracting(entry -> entry.getClaim().name())
                 .containsExactly("CLAIM_HELD", "CLAIM_GIVEN_UP", "CLAIM_OPEN");
         assertThat(entries).extracting(ResumeEntry::getHeldMs).containsExactly(610L, 10L, 0L);
-        assertThat(entries.get(0).getLeaseId()).isEqualTo(capped.grant.getLeaseId());
-        assertThat(entries.get(0).getTokensList()).containsExactly(7L);
-        assertThat(entries.get(0).getAcquire().getTtlMs()).isEqualTo(TTL);
-        assertThat(entries.get(0).getAcquire().getPermit().getSlot()).isEqualTo(3);
+        assertThat(entries.getFirst().getLeaseId()).isEqualTo(capped.grant.getLeaseId());
+        assertThat(entries.getFirst().getTokensList()).containsExactly(7L);
+        assertThat(entries.getFirst().getAcquire().getTtlMs()).isEqualTo(TTL);
+        assertThat(entries.getFirst().getAcquire().getPermit().getSlot()).isEqualTo(3);
         assertThat(entries.get(1).getAcquire().getPermit())
                 .isEqualTo(Permit.newBuilder().setSlots(slots).build());
         assertThat(entries.get(2).getWaitedMs()).isEqualTo(610);
@@ -170,10 +170,10 @@ class LeasesTest extends VirtualWorld {
     void eachResumeHasANewSecretAndKeepsTheConfirmedOne() {
         hold(terms("a"));
         var secrets = new ArrayList<>(
-                List.of(reconnect().entries().get(0).getAcquire().getSecret()));
+                List.of(reconnect().entries().getFirst().getAcquire().getSecret()));
         server().say(server().resumed(server().last(), ResumedLease.Outcome.OUTCOME_HELD));
         for (int count = 0; count < 10; count++) {
-            Acquire request = reconnect().entries().get(0).getAcquire();
+            Acquire request = reconnect().entries().getFirst().getAcquire();
             assertThat(request.getEarlierSecretsList())
                     .contains(secrets.get(0), secrets.get(count))
                     .hasSizeLessThan(8);
@@ -201,7 +201,7 @@ class LeasesTest extends VirtualWorld {
         assertThat(caller.remainingMs()).isLessThan(TTL);
         caller.release();
         assertThat(server().last().getRelease().getLost()).isTrue();
-        assertThat(reconnect().entries().get(0).getLost()).isTrue();
+        assertThat(reconnect().entries().getFirst().getLost()).isTrue();
     }
 
     @Test

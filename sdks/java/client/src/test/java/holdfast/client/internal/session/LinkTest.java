@@ -42,7 +42,7 @@ class LinkTest extends VirtualWorld {
         session = new Session(this, () -> random, List.of("a"), "me", "default");
         assertThat(random.nextLong()).isEqualTo(new Random(1).nextLong());
         hold(terms("a"));
-        assertThat(server().frames.get(0).getOpen().getSessionSecret()).hasSize(16);
+        assertThat(server().frames.getFirst().getOpen().getSessionSecret()).hasSize(16);
     }
 
     @Test
@@ -51,7 +51,7 @@ class LinkTest extends VirtualWorld {
         server().answerMs = TTL / 3;
         pass(10 * TTL);
         caller.assertAlwaysHeld();
-        assertThat(dialed.get(0).hasEnded).isFalse();
+        assertThat(dialed.getFirst().hasEnded).isFalse();
     }
 
     @Test
@@ -94,7 +94,7 @@ class LinkTest extends VirtualWorld {
         server().stream.onConnected();
         old.stream.onMessage(List.of());
         server().sayOpened();
-        assertThat(old.frames.get(0).getOpen().getKnowsOtherServers()).isEqualTo(!isSameServer);
+        assertThat(old.frames.getFirst().getOpen().getKnowsOtherServers()).isEqualTo(!isSameServer);
         assertThat(old.hasEnded).isEqualTo(isSameServer);
         assertThat(server().hasEnded).isEqualTo(!isSameServer);
     }
@@ -120,7 +120,7 @@ class LinkTest extends VirtualWorld {
         hold(terms("a"));
         onDial = server -> server.stream.onEnded(REFUSED);
         drain();
-        assertThat(dialed.get(0).hasEnded).isTrue();
+        assertThat(dialed.getFirst().hasEnded).isTrue();
     }
 
     @ParameterizedTest
@@ -138,11 +138,11 @@ class LinkTest extends VirtualWorld {
         };
         drain();
         pass(3 * TTL);
-        assertThat(dialed.get(0).hasEnded).isFalse();
+        assertThat(dialed.getFirst().hasEnded).isFalse();
         caller.assertAlwaysHeld();
         onDial = server -> server.stream.onEnded(REFUSED);
         pass(6_000);
-        assertThat(dialed.get(0).hasEnded).isTrue();
+        assertThat(dialed.getFirst().hasEnded).isTrue();
     }
 
     @Test
@@ -215,7 +215,7 @@ class LinkTest extends VirtualWorld {
         String first = server().last().getOpen().getSessionId();
         server().stream.onEnded(Failure.permanent("SESSION_SECRET_MISMATCH", ""));
         pass(10);
-        assertThat(server().accept().frames.get(0).getOpen().getSessionId()).isNotEqualTo(first);
+        assertThat(server().accept().frames.getFirst().getOpen().getSessionId()).isNotEqualTo(first);
         assertThat(caller.failure).isNull();
     }
 }
