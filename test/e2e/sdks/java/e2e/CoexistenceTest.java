@@ -35,4 +35,10 @@ class CoexistenceTest extends Fixture {
             assertThat(answer.toByteArray()).containsSequence(lease.id().getBytes(UTF_8));
         }
     }
+
+    @Test
+    void theClientSetsNoPropertyOfTheApplicationsNetty() {
+        client.acquire(name).close();
+        assertThat(System.getProperties().stringPropertyNames()).noneMatch(key -> key.startsWith("io.netty."));
+    }
 }

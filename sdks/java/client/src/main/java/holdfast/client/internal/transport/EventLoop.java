@@ -33,6 +33,12 @@ public final class EventLoop implements Executor {
     private static final int QUEUED_WARNINGS = 1_000;
     private static final long ERROR_PAUSE_MS = 250;
 
+    static {
+        // Netty's listener at the Flight Recorder would keep this class loader alive. Netty reads the property at its
+        // first use, which is in this class. The build renames it, so the application's own Netty is not affected.
+        System.setProperty("io.netty.jfr.enabled", "false");
+    }
+
     /** Runs DNS, file reads, token suppliers and TLS handshakes. */
     public final Executor connectors = newPool("holdfast-connect", POOL_THREADS, POOL_THREADS);
 
