@@ -173,7 +173,7 @@ describe('holdfast-server, serving', () => {
   it('exits with 3 when a commit fails, without acknowledging the grant', async () => {
     const running = await start();
     const stream = await session(running);
-    // A file size limit of zero simulates a full disk.
+    // A file size limit of zero fails every write, also those to the space that the store has reserved.
     await promisify(execFile)('prlimit', ['--pid', String(running.pid), '--fsize=0']);
     stream.write({ id: 2, kind: acquire('orders/42') });
     expect(await running.ended).to.deep.equal({ code: 3, signal: null });

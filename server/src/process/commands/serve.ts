@@ -34,6 +34,8 @@ export async function serve(config: ServerConfig, environment: NodeJS.ProcessEnv
     endNow(EXIT.failed);
   });
   const onStoreFailure = (error: Error): void => {
+    // LMDB has printed this failure without a line end, which would make the next line invalid JSON.
+    if (error.message.includes('Attempting to write page')) process.stderr.write('\n');
     logger.log('store_failed', { error });
     endNow(EXIT.storeRefused);
   };
