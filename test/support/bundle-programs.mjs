@@ -9,8 +9,8 @@ const { build } = createRequire(import.meta.resolve('tsx'))('esbuild');
 
 const ROOT = join(import.meta.dirname, '../..');
 const OUTPUT = join(ROOT, 'build/programs');
-/** Native or optional dependencies. */
-const NOT_BUNDLED = ['lmdb', 'pg-native'];
+/** Native or optional dependencies, and one that would mix a bundled gRPC with the installed one. */
+const NOT_BUNDLED = ['lmdb', 'pg-native', '@opentelemetry/exporter-trace-otlp-grpc'];
 
 /** Programs bundled as CommonJS scripts, whose compiled code is cached for the next process. */
 const SCRIPTS = [

@@ -99,7 +99,7 @@ describe('holdfast-server exit codes and output', () => {
     const old = "data:text/javascript,Object.defineProperty(process.versions,'node',{value:'18.20.4'})";
     const { code, stderr, stdout } = await runServer({ args: ['--version'], nodeArgs: ['--import', old] });
     expect({ code, stdout }).to.deep.equal({ code: 1, stdout: '' });
-    expect(stderr).to.match(/^holdfast-server: Node\.js 18\.20\.4 is too old: install 20\.19\.0 or later.*\n$/);
+    expect(stderr).to.match(/^holdfast-server: Node\.js 18\.20\.4 is too old: install 26\.0\.0 or later.*\n$/);
   });
 
   it('exits with 1 when the port is in use, naming the port and the flag', async () => {
