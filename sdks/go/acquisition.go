@@ -57,16 +57,13 @@ func (a *acquisition) end(release func(done func())) {
 
 // takeWithCalls takes the lock through LockService.
 func (a *acquisition) takeWithCalls(ctx context.Context) error {
-	lock, err := a.newLock(a.target)
-	var outcome unary.Outcome
-	if t := a.terms; err == nil {
-		ctx, cancel := until(ctx, a.stopping)
-		defer cancel()
-		outcome, err = a.transport.Acquire(ctx, unary.Terms{
-			Lock: lock, ClientName: a.name, Value: t.value, DecideBy: t.decideBy,
-			TTL: t.ttl, Wait: t.wait, MaxHold: t.maxHold, HoldLeast: t.holdLeast,
-		})
-	}
+	lock, t := a.newLock(a.target), a.terms
+	ctx, cancel := until(ctx, a.stopping)
+	defer cancel()
+	outcome, err := a.transport.Acquire(ctx, unary.Terms{
+		Lock: lock, ClientName: a.name, Value: t.value, DecideBy: t.decideBy,
+		TTL: t.ttl, Wait: t.wait, MaxHold: t.maxHold, HoldLeast: t.holdLeast,
+	})
 	switch validity := outcome.Grant.Validity(); {
 	case err == nil:
 		extend, _ := json.Marshal(unary.ExtendRequest{LockFields: lock, TTLMs: driver.Milliseconds(a.terms.ttl)})
@@ -108,14 +105,14 @@ func (a *acquisition) hold(lease *Lease, extend json.RawMessage, release func(do
 }
 
 // newLock names a target for the server, with a new key: the secret that identifies this request in every call.
-func (c *Client) newLock(target Target) (unary.LockFields, error) {
+func (c *Client) newLock(target Target) unary.LockFields {
 	var key [20]byte
-	_, err := rand.Read(key[:])
+	rand.Read(key[:])
 	lock := unary.LockFields{Namespace: c.namespace, Key: hex.EncodeToString(key[:]), Permit: target.permit}
 	if target.shared {
 		lock.SharedNames = target.names
 	} else if target.permit == nil {
 		lock.Names = target.names
 	}
-	return lock, err
+	return lock
 }

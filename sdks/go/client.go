@@ -153,7 +153,7 @@ func (c *Client) Campaign(ctx context.Context, name string, lead func(*Lease) er
 			}
 			(*settings.onError)(err)
 			sleep(leading, delay)
-			delay = shorter(2*delay, maxRejoinDelay)
+			delay = min(2*delay, maxRejoinDelay)
 			continue
 		}
 		if errors.Is(err, context.Canceled) && ctx.Err() == nil && c.draining.Err() != nil {
@@ -196,8 +196,8 @@ func (l *Lease) lossAfter(err error) error { return lossWith(l.Err(), err) }
 
 // lossWith returns nil unless end, which says how a lease has ended, is a loss. The result also matches err.
 func lossWith(end, err error) error {
-	var loss *Error
-	if !errors.As(end, &loss) || loss.kind != ErrLost {
+	loss, ok := errors.AsType[*Error](end)
+	if !ok || loss.kind != ErrLost {
 		return nil
 	}
 	if err == nil || errors.Is(err, loss) {

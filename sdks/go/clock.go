@@ -12,7 +12,7 @@ const pollInterval = 250 * time.Millisecond
 
 type instant = driver.Instant
 
-var shorter, longer, sleep = driver.Shorter, driver.Longer, driver.Sleep
+var sleep = driver.Sleep
 
 func (c *Client) now() instant { return c.transport.Now() }
 

@@ -3,7 +3,7 @@ package holdfast
 import (
 	"context"
 	"fmt"
-	"math/rand"
+	"math/rand/v2"
 	"time"
 
 	"holdfast/internal/unary"
@@ -25,7 +25,7 @@ func (c *Client) keepDeclared(ctx context.Context, name string, job Job, pause f
 		if c.transport.TryInBackground(ctx, declare) {
 			pause(ctx, 24*time.Hour)
 		} else {
-			pause(ctx, declarationRetry+time.Duration(rand.Int63n(int64(declarationRetry))))
+			pause(ctx, declarationRetry+rand.N(declarationRetry))
 		}
 	}
 }

@@ -42,7 +42,7 @@ func (a *acquisition) takeInSession(ctx context.Context) error {
 func (a *acquisition) sessionRequest(ctx context.Context) driver.Request {
 	request := driver.Request{
 		Names: a.target.names, IsShared: a.target.shared, Permit: a.target.permit, Value: a.terms.value,
-		TTL: a.terms.ttl, Wait: longer(0, a.terms.wait), MaxHold: a.terms.maxHold, HoldLeast: a.terms.holdLeast,
+		TTL: a.terms.ttl, Wait: max(0, a.terms.wait), MaxHold: a.terms.maxHold, HoldLeast: a.terms.holdLeast,
 	}
 	if !a.terms.decideBy.IsZero() {
 		request.DecideWithin = a.terms.decideBy.Sub(a.wallTime())

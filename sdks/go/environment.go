@@ -138,7 +138,7 @@ func (c *Config) addressFromEnv() error {
 // urlsOf splits a list of addresses, and adds the scheme to those of the form host:port.
 func urlsOf(list, scheme string) (urls []string) {
 	isListed := map[string]bool{}
-	for _, server := range strings.Split(list, ",") {
+	for server := range strings.SplitSeq(list, ",") {
 		server = strings.TrimSpace(server)
 		if _, _, err := net.SplitHostPort(server); err == nil && !strings.Contains(server, "/") {
 			server = scheme + server
@@ -218,8 +218,7 @@ func firstSet(variables ...string) string {
 // readFile omits the path from its error, because the variable may hold the secret itself.
 func readFile(variable, path string) ([]byte, error) {
 	content, err := os.ReadFile(path)
-	var failure *fs.PathError
-	if errors.As(err, &failure) {
+	if failure, ok := errors.AsType[*fs.PathError](err); ok {
 		return nil, fmt.Errorf("invalid %s: its file cannot be read (%w); give its path", variable, failure.Err)
 	}
 	return content, err

@@ -21,7 +21,7 @@ func setEnv(t *testing.T, settings string) {
 			t.Setenv(name, "")
 		}
 	}
-	for _, setting := range strings.Fields(settings) {
+	for setting := range strings.FieldsSeq(settings) {
 		name, value, _ := strings.Cut(setting, "=")
 		t.Setenv("HOLDFAST_"+name, value)
 	}

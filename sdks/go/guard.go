@@ -83,7 +83,7 @@ type timeouts []struct {
 // outlasts three times the TTL. If the lease has ended, the error is that of Err. After a stale token or an ended
 // lease, the transaction cannot commit. After any error, roll it back.
 func (l *Lease) Fence(ctx context.Context, tx Tx) error {
-	return l.guardTerms().fence(ctx, tx, longer(l.timeToLive(), time.Millisecond))
+	return l.guardTerms().fence(ctx, tx, max(l.timeToLive(), time.Millisecond))
 }
 
 // FenceWithin is like Fence, with another limit than the TTL. It waits for three times the longer of the two.
@@ -118,7 +118,7 @@ func (h guardTerms) fence(ctx context.Context, tx Tx, limit time.Duration) error
 	if limit < time.Millisecond {
 		return newError(ErrRefused, "invalid limit %v: give at least a millisecond", limit)
 	}
-	wait := waitFactor * shorter(longer(limit, h.ttl), maxTimeout)
+	wait := waitFactor * min(max(limit, h.ttl), maxTimeout)
 	err := h.pass(ctx, tx, timeouts{{idleTimeout, limit}, {sendTimeout, limit}, {statementTimeout, wait}})
 	if err == nil {
 		return setTimeouts(ctx, tx, timeouts{{statementTimeout, limit}})
@@ -206,7 +206,7 @@ func (h guardTerms) pass(ctx context.Context, tx Tx, limits timeouts) error {
 // proxy, but only set_config takes parameters.
 func setTimeouts(ctx context.Context, tx Tx, limits timeouts) (err error) {
 	for _, each := range limits {
-		setting, limit := each.setting, shorter(each.limit, maxTimeout)
+		setting, limit := each.setting, min(each.limit, maxTimeout)
 		if keepsStatements(tx) {
 			_, err = tx.ExecContext(ctx, "select set_config($1, $2, true)", setting, fmt.Sprint(limit.Milliseconds()))
 		} else {

@@ -83,7 +83,7 @@ func (k *keeper) scheduleLocked(lease *Lease) {
 
 // tickWithinLocked makes sure that tick runs within d. It never postpones a tick that is already planned.
 func (k *keeper) tickWithinLocked(d time.Duration) {
-	d = longer(minTickInterval, shorter(d, pollInterval))
+	d = max(minTickInterval, min(d, pollInterval))
 	at := time.Now().Add(d)
 	if !k.tickAt.IsZero() && !at.Before(k.tickAt) {
 		return
@@ -105,7 +105,7 @@ func (k *keeper) tick() {
 		if err != nil {
 			continue
 		}
-		if next = shorter(next, remaining); h.isExtending || h.extend == nil {
+		if next = min(next, remaining); h.isExtending || h.extend == nil {
 			continue
 		}
 		// Leases that will soon be due join the batch, and from then on stay together.
@@ -116,7 +116,7 @@ func (k *keeper) tick() {
 		if slack <= 0 {
 			isAnyDue = true
 		} else {
-			next = shorter(next, slack)
+			next = min(next, slack)
 		}
 	}
 	var entries []*unary.Entry

@@ -117,7 +117,7 @@ func TestForeignRepliesAreTransient(t *testing.T) {
 		}})
 		lease := f.hold(t)
 		f.wall.Store(int64(30 * time.Second))
-		for i := 0; i < 2; i++ {
+		for range 2 {
 			select {
 			case <-calls:
 			case <-lease.Context().Done():
@@ -155,7 +155,7 @@ func TestRepeatedCallsDifferInBodyAndNonce(t *testing.T) {
 	client, _ := New(Config{Servers: []string{server.URL}})
 	defer client.Close()
 	distinct := map[string]bool{}
-	for i := 0; i < 2; i++ {
+	for range 2 {
 		_, err := client.Holders(context.Background(), "a")
 		expect(t, err, nil)
 		distinct[<-seen], distinct[<-seen] = true, true
@@ -203,14 +203,12 @@ func TestTheContextOfAcquireLimitsOnlyTheWait(t *testing.T) {
 	expect(t, err, nil)
 	expect(t, lease.Context().Err(), nil)
 	var releases sync.WaitGroup
-	for i := 0; i < 10; i++ {
-		releases.Add(1)
-		go func() {
-			defer releases.Done()
+	for range 10 {
+		releases.Go(func() {
 			if err := lease.Release(); err != nil {
 				t.Error(err)
 			}
-		}()
+		})
 	}
 	releases.Wait()
 	expect(t, lease.Err(), ErrReleased)
@@ -240,7 +238,7 @@ func TestACrowdWaitsLocallyButEachWaiterGetsATry(t *testing.T) {
 		_, err := f.Acquire(ctx, target, Wait(d))
 		results <- err
 	}
-	for i := 0; i < 100; i++ {
+	for range 100 {
 		go wait(Semaphore("a", 1), Forever)
 	}
 	keys := map[string]bool{}
@@ -253,7 +251,7 @@ func TestACrowdWaitsLocallyButEachWaiterGetsATry(t *testing.T) {
 		keys[<-f.acquired] = true
 	}
 	cancel()
-	for i := 0; i < 102; i++ {
+	for range 102 {
 		expect(t, <-results, context.Canceled)
 	}
 	f.Close()

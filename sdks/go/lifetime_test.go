@@ -90,7 +90,6 @@ func TestCloseReleasesNoLockWhoseFunctionStillRuns(t *testing.T) {
 		},
 	} {
 		for _, outlasts := range []bool{false, true} {
-			call, outlasts := call, outlasts
 			t.Run(fmt.Sprint(name, outlasts), func(t *testing.T) {
 				t.Parallel()
 				f := start(t, map[string]http.HandlerFunc{"Begin": reply(200, `{"intent":{"state":"STATE_NEW"}}`)})

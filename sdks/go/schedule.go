@@ -130,8 +130,7 @@ func (s *schedule) loop(ctx context.Context) error {
 		if s.hasStarted && at.After(handled) {
 			if handled.IsZero() {
 				// A tick from before the start is never reviewed.
-				watching.Add(1)
-				go func() { defer watching.Done(); s.skipped.watch(ctx, next) }()
+				watching.Go(func() { ; s.skipped.watch(ctx, next) })
 				if s.CatchUp != nil {
 					go s.keepDeclared(ctx, s.template.name, s.Job, sleep)
 				}
@@ -158,7 +157,7 @@ func (s *schedule) loop(ctx context.Context) error {
 		}
 		// Short sleeps follow the wall clock, which can be set meanwhile.
 		if s.hasStarted && !next.IsZero() {
-			sleep(ctx, shorter(prepareRetry, next.Sub(s.wallTime())))
+			sleep(ctx, min(prepareRetry, next.Sub(s.wallTime())))
 		} else {
 			sleep(ctx, prepareRetry)
 		}
@@ -262,7 +261,7 @@ var permissionEscaper = strings.NewReplacer("%", "%25", " ", "%20", "#", "%23", 
 
 // explainDenial adds the permission that the job needs to a denial.
 func (s *schedule) explainDenial(err error) error {
-	if denial := (*Error)(nil); !errors.As(err, &denial) || denial.Reason != "NOT_PERMITTED" {
+	if denial, ok := errors.AsType[*Error](err); !ok || denial.Reason != "NOT_PERMITTED" {
 		return err
 	}
 	namespace := strings.ReplaceAll(permissionEscaper.Replace(s.namespace), "/", "%2F")
@@ -275,8 +274,8 @@ func (s *schedule) explainDenial(err error) error {
 
 // isInvalid recognizes a mistake in a job's options, or in the client's configuration.
 func isInvalid(err error) bool {
-	var refusal *Error
-	return errors.As(err, &refusal) && refusal.kind == ErrRefused &&
+	refusal, ok := errors.AsType[*Error](err)
+	return ok && refusal.kind == ErrRefused &&
 		(refusal.Reason == "" || refusal.Reason == "FIELD_INVALID" || refusal.Reason == "INTENTS_NOT_KEPT")
 }
 

@@ -175,9 +175,7 @@ func (t *tickCall) checkTerms(ctx context.Context, checked terms) error {
 	}
 	// The name is as long as that of a tick lock.
 	var random [4]byte
-	if _, err := rand.Read(random[:]); err != nil {
-		return err
-	}
+	rand.Read(random[:])
 	name := fmt.Sprintf("%s/tick/check-%.7s", t.name, hex.EncodeToString(random[:]))
 	if err := t.touch(ctx, name, t.decided(checked, 0)); err != nil {
 		return err
@@ -322,7 +320,7 @@ func (c *Client) sleepUntil(ctx context.Context, at time.Time) error {
 		if ctx.Err() != nil || early <= 0 {
 			return ctx.Err()
 		}
-		sleep(waiting, shorter(early, pollInterval))
+		sleep(waiting, min(early, pollInterval))
 	}
 	return ErrClosed
 }

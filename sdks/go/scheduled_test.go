@@ -164,7 +164,7 @@ func TestARefusedToleranceIsLoggedOnceBeforeTheTick(t *testing.T) {
 	f := start(t, map[string]http.HandlerFunc{"Acquire": reply(400, refusal)})
 	var logged strings.Builder
 	f.transport.Log = log.New(&logged, "", 0)
-	for i := 0; i < 3; i++ {
+	for range 3 {
 		brief, cancel := context.WithTimeout(context.Background(), 500*time.Millisecond)
 		_, err := f.RunScheduled(brief, "job", Tick{Every: time.Hour, Tolerance: 3 * time.Minute}, idle)
 		cancel()

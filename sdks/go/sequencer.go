@@ -109,7 +109,7 @@ func (h guardTerms) sequencer() string {
 		names = append(names, base64URL(name))
 	}
 	return fmt.Sprintf("hfs1.%s.%s.%d.%d.%s.%s.end", base64URL(h.namespace), mode, h.token,
-		longer(h.ttl, time.Millisecond).Milliseconds(), strings.Join(slots, "~"), strings.Join(names, "~"))
+		max(h.ttl, time.Millisecond).Milliseconds(), strings.Join(slots, "~"), strings.Join(names, "~"))
 }
 
 // readSequencer checks a sequencer, and returns its content with only the receiver's names and with a capped TTL.
@@ -149,13 +149,13 @@ func readSequencer(text string, protected Protected) (guardTerms, error) {
 		}
 	}
 	// The format has checked these numbers. A lock has no slots, which Split returns as one empty text.
-	for _, each := range strings.Split(slots, "~") {
+	for each := range strings.SplitSeq(slots, "~") {
 		if slot, err := strconv.Atoi(each); err == nil {
 			h.slots = append(h.slots, slot)
 		}
 	}
 	ttl, _ := time.ParseDuration(ttlMs + "ms")
-	h.ttl = shorter(ttl, maxSequencerTTL)
+	h.ttl = min(ttl, maxSequencerTTL)
 	return h, nil
 }
 

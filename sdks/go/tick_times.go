@@ -103,6 +103,6 @@ func (t *tickTimes) refresh(ctx context.Context, c *Client, now time.Time) error
 	if len(ticks) < 2 || ticks[0].After(now) || !ticks[1].After(now) || !ticks[len(ticks)/2].After(now) {
 		return newError(ErrUnavailable, "the response has no ticks around the present")
 	}
-	t.list.Store(&tickList{ticks, now.Add(shorter(ticksRefresh, ticks[len(ticks)/2].Sub(now))), response.Warning})
+	t.list.Store(&tickList{ticks, now.Add(min(ticksRefresh, ticks[len(ticks)/2].Sub(now))), response.Warning})
 	return nil
 }

@@ -1,8 +1,3 @@
-//go:build go1.25
-
-// Virtual time needs the timers of Go 1.23, which the version in go.mod turns off.
-//go:debug asynctimerchan=0
-
 package holdfast
 
 import (
@@ -61,7 +56,7 @@ func TestAClientThatListsAFrozenAndAHealthyReplicaLosesNoLease(t *testing.T) {
 func holdThroughFreeze(t *testing.T, ttl time.Duration, count int, freezeAfter time.Duration) {
 	// Virtual time starts in 2000, and the client's clock counts from the start of the process.
 	time.Sleep(-driver.Now().Monotonic)
-	servers := &replicas{ttl: ttl, answerTime: shorter(ttl/30, time.Second)}
+	servers := &replicas{ttl: ttl, answerTime: min(ttl/30, time.Second)}
 	client, err := New(Config{Servers: []string{"http://first", "http://second"}, Transport: servers})
 	expect(t, err, nil)
 	// The client's goroutines must end before virtual time does.

@@ -47,16 +47,14 @@ func TestADeadlineTellsAHeldLockFromAnOutage(t *testing.T) {
 		ctx, cancel := context.WithTimeout(context.Background(), 2500*time.Millisecond)
 		defer cancel()
 		// Some of the waiters queue in the process.
-		for i := 0; i < 2*unary.WaitersAtServer; i++ {
-			all.Add(1)
-			go func() {
-				defer all.Done()
+		for range 2 * unary.WaitersAtServer {
+			all.Go(func() {
 				_, err := f.Acquire(ctx, Exclusive("a"))
 				isOnlyOne := errors.Is(err, ErrHeld) != errors.Is(err, ErrUnavailable)
 				if !errors.Is(err, want) || !errors.Is(err, context.DeadlineExceeded) || !isOnlyOne {
 					t.Error(name, err)
 				}
-			}()
+			})
 		}
 	}
 	all.Wait()

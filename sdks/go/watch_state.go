@@ -1,7 +1,8 @@
 package holdfast
 
 import (
-	"sort"
+	"cmp"
+	"slices"
 	"sync"
 
 	"holdfast/internal/unary"
@@ -163,8 +164,8 @@ func (s *watchState) next() (NameState, bool) {
 			state.Holder = holder
 		}
 	}
-	sort.Slice(state.Readers, func(i, j int) bool { return state.Readers[i].Token < state.Readers[j].Token })
-	sort.Slice(state.Permits, func(i, j int) bool { return *state.Permits[i].Slot < *state.Permits[j].Slot })
+	slices.SortFunc(state.Readers, func(a, b Holder) int { return cmp.Compare(a.Token, b.Token) })
+	slices.SortFunc(state.Permits, func(a, b Holder) int { return cmp.Compare(*a.Slot, *b.Slot) })
 	if len(name.places) == 0 && len(s.names) > maxRememberedNames {
 		delete(s.names, state.Name)
 	}
@@ -182,6 +183,5 @@ func copyOf(holder *Holder) *Holder {
 	if holder == nil {
 		return nil
 	}
-	duplicate := *holder
-	return &duplicate
+	return new(*holder)
 }

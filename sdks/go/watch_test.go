@@ -75,7 +75,7 @@ func TestAWatchEnds(t *testing.T) {
 	} {
 		f = start(t, map[string]http.HandlerFunc{"Watch": c.watch})
 		expect(t, f.Observe(context.Background(), "a", func(*Holder) error { return c.onChange() }), c.want)
-		for i := 0; i < unary.MaxWatches; i++ {
+		for range unary.MaxWatches {
 			if !f.transport.Watches.Take(context.Background(), 0) {
 				t.Fatal("the connection is still counted")
 			}

@@ -20,11 +20,4 @@ describe('the Go modules pass their own tests:', function () {
       expect(await outputOf(module, 'go', ...TEST, '-race')).to.match(/^ok\s/m);
     });
   }
-
-  it('sdks/go, with the oldest supported Go', async () => {
-    // Debian 12 has Go 1.19.
-    const isDebian = process.env['SDK_TOOLS'] === 'debian';
-    const folder = isDebian ? '/usr/bin' : await outputOf('.', 'scripts/tools/conda-tools', 'oldest-go');
-    expect(await outputOf('sdks/go', join(folder, 'go'), ...TEST)).to.match(/^ok\s/m);
-  });
 });

@@ -9,8 +9,9 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"reflect"
-	"sort"
+	"slices"
 	"strings"
 	"unicode"
 	"unicode/utf16"
@@ -41,7 +42,7 @@ func StoredKey(key string) (string, error) {
 	if err := CheckText(key); err != nil {
 		return "", err
 	}
-	if len(key) <= maxNameBytes && strings.IndexFunc(key, unicode.IsControl) < 0 {
+	if len(key) <= maxNameBytes && !strings.ContainsFunc(key, unicode.IsControl) {
 		return key, nil
 	}
 	characters, length := []rune(key), 0
@@ -130,8 +131,8 @@ func checkVisible(value reflect.Value) (err error) {
 }
 
 func marshalsItself(value reflect.Value) bool {
-	return value.Type().Implements(reflect.TypeOf((*json.Marshaler)(nil)).Elem()) ||
-		value.Type().Implements(reflect.TypeOf((*encoding.TextMarshaler)(nil)).Elem())
+	return value.Type().Implements(reflect.TypeFor[json.Marshaler]()) ||
+		value.Type().Implements(reflect.TypeFor[encoding.TextMarshaler]())
 }
 
 func hashOf(value any) string {
@@ -144,10 +145,7 @@ func canonical(value any) string {
 	var parts []string
 	switch value := value.(type) {
 	case map[string]any:
-		for name := range value {
-			parts = append(parts, name)
-		}
-		sort.Slice(parts, func(i, j int) bool { return precedesInUTF16(parts[i], parts[j]) })
+		parts = slices.SortedFunc(maps.Keys(value), compareInUTF16)
 		for i, name := range parts {
 			parts[i] = quote(name) + ":" + canonical(value[name])
 		}
@@ -173,14 +171,8 @@ func canonical(value any) string {
 	return string(text)
 }
 
-func precedesInUTF16(a, b string) bool {
-	first, second := utf16.Encode([]rune(a)), utf16.Encode([]rune(b))
-	for i := 0; i < len(first) && i < len(second); i++ {
-		if first[i] != second[i] {
-			return first[i] < second[i]
-		}
-	}
-	return len(first) < len(second)
+func compareInUTF16(a, b string) int {
+	return slices.Compare(utf16.Encode([]rune(a)), utf16.Encode([]rune(b)))
 }
 
 // quote escapes less than encoding/json does.

@@ -84,7 +84,7 @@ func significantDigits(number string) string {
 
 // restoreFloats replaces each json.Number in an interface value by its float64, if that is exact.
 func restoreFloats(value reflect.Value) {
-	if value.CanAddr() && value.Addr().Type().Implements(reflect.TypeOf((*json.Unmarshaler)(nil)).Elem()) {
+	if value.CanAddr() && value.Addr().Type().Implements(reflect.TypeFor[json.Unmarshaler]()) {
 		return
 	}
 	switch value.Kind() {

@@ -20,10 +20,7 @@ func Now() Instant {
 
 // Since uses whichever clock advanced more: only the wall clock counts a suspend, but it can step back.
 func (i Instant) Since(earlier Instant) time.Duration {
-	if wall := i.Wall - earlier.Wall; wall > i.Monotonic-earlier.Monotonic {
-		return wall
-	}
-	return i.Monotonic - earlier.Monotonic
+	return max(i.Wall-earlier.Wall, i.Monotonic-earlier.Monotonic)
 }
 
 // Milliseconds rounds up, and returns 0 for a negative duration.
@@ -35,30 +32,12 @@ func Milliseconds(d time.Duration) int64 {
 }
 
 // AbortMargin returns how long before the end of its validity a lease counts as lost.
-func AbortMargin(validity time.Duration) time.Duration {
-	if validity/20 > maxMargin {
-		return maxMargin
-	}
-	return validity / 20
-}
-
-// Shorter returns the minimum.
-func Shorter(a, b time.Duration) time.Duration {
-	if a < b {
-		return a
-	}
-	return b
-}
-
-// Longer returns the maximum.
-func Longer(a, b time.Duration) time.Duration { return -Shorter(-a, -b) }
+func AbortMargin(validity time.Duration) time.Duration { return min(validity/20, maxMargin) }
 
 // Sleep returns early if the context ends.
 func Sleep(ctx context.Context, d time.Duration) {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
 	select {
-	case <-timer.C:
+	case <-time.After(d):
 	case <-ctx.Done():
 	}
 }

@@ -3,7 +3,7 @@ package unary
 import (
 	"context"
 	"fmt"
-	"math/rand"
+	"math/rand/v2"
 	"sync/atomic"
 	"time"
 )
@@ -99,7 +99,7 @@ func (t *Transport) Repeat(ctx context.Context, c Call, retryFor func() time.Dur
 		if isRefused && refused.IsZero() {
 			refused = time.Now()
 		}
-		if isRefused && time.Since(refused) < shorter(c.TokenWait, retryFor()) {
+		if isRefused && time.Since(refused) < min(c.TokenWait, retryFor()) {
 			retry.Server = t.avoid(retry.route)
 			sleep(ctx, tokenPause)
 		} else if ctx.Err() == nil {
@@ -189,7 +189,7 @@ func (r *Retry) Pause(ctx context.Context, err *Error, persist bool) *Error {
 	pause := backoff(r.failures, CallTimeout/4)
 	// A server that reports a limit, or a wait that is not over (ASK_AGAIN), is working, so the call stays with it.
 	if err.Reason == "LIMIT_REACHED" {
-		pause += shorter(err.retryAfter, CallTimeout)
+		pause += min(err.retryAfter, CallTimeout)
 	} else if err.Reason != "ASK_AGAIN" {
 		r.Server = t.avoid(r.route)
 	}
@@ -212,6 +212,6 @@ func (r *Retry) Interrupted(ctx context.Context) error {
 }
 
 func backoff(failures int, limit time.Duration) time.Duration {
-	pause := shorter(time.Duration(failures)*50*time.Millisecond, limit)
-	return pause - time.Duration(rand.Int63n(int64(pause/2)+1))
+	pause := min(time.Duration(failures)*50*time.Millisecond, limit)
+	return pause - rand.N(pause/2+1)
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net"
 	"net/url"
+	"slices"
 	"sync"
 	"time"
 )
@@ -56,7 +57,7 @@ func (h *Host) rotate(rotations int) {
 func (h *Host) prefer(address string, rotations int) {
 	h.mutex.Lock()
 	defer h.mutex.Unlock()
-	if index := indexOf(address, h.addresses); index > 0 && rotations == h.rotations {
+	if index := slices.Index(h.addresses, address); index > 0 && rotations == h.rotations {
 		h.addresses = startingAt(index, h.addresses)
 	}
 }
@@ -76,7 +77,7 @@ func (h *Host) resolve(ctx context.Context) (addresses []string, rotations int, 
 	// Addresses that are still valid keep their order, and new ones follow.
 	for _, list := range [][]string{h.addresses, found} {
 		for _, address := range list {
-			if indexOf(address, found) >= 0 && indexOf(address, addresses) < 0 {
+			if slices.Contains(found, address) && !slices.Contains(addresses, address) {
 				addresses = append(addresses, address)
 			}
 		}
@@ -105,7 +106,7 @@ func (h *Host) DialAround(ctx context.Context, last string) (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	connection, _, err := h.race(ctx, startingAt(indexOf(last, addresses)+1, addresses))
+	connection, _, err := h.race(ctx, startingAt(slices.Index(addresses, last)+1, addresses))
 	return connection, err
 }
 
@@ -162,15 +163,6 @@ func (c *hostConn) Write(data []byte) (int, error) {
 	return c.Conn.Write(data)
 }
 
-func indexOf(text string, list []string) int {
-	for index, each := range list {
-		if each == text {
-			return index
-		}
-	}
-	return -1
-}
-
 func startingAt(index int, list []string) []string {
-	return append(append([]string(nil), list[index:]...), list[:index]...)
+	return slices.Concat(list[index:], list[:index])
 }

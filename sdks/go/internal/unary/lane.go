@@ -131,7 +131,7 @@ func (l *Lane) dispatchLocked() {
 		if f := l.nextFlightLocked(); len(f.entries) > 0 {
 			l.load += f.load
 			l.flights++
-			go l.fly(f, longer(minLoadTime, loadTimeFactor*l.AnswerTime))
+			go l.fly(f, max(minLoadTime, loadTimeFactor*l.AnswerTime))
 		}
 	}
 }
@@ -150,7 +150,7 @@ func (l *Lane) nextFlightLocked() *flight {
 		e := heap.Pop(&l.queue).(*Entry)
 		if patience := e.Patience(); patience > 0 && !e.isFinished {
 			f.entries, size = append(f.entries, e), size+len(e.Request)+len(",")
-			f.patience, f.timeout = shorter(f.patience, patience), longer(f.timeout, 4*patience)
+			f.patience, f.timeout = min(f.patience, patience), max(f.timeout, 4*patience)
 			// The second call needs a token from overlaps, the budget for calls beside an unanswered one.
 			needsTwo := e.overdueTries >= 2 && e.overdueTries >= len(l.transport.Servers)
 			if needsTwo && len(f.to) == 1 && l.overlaps.take(l.transport.Now()) {

@@ -139,7 +139,7 @@ func checkSilentCalls(t *testing.T, answerTime time.Duration, flights, load int)
 	f.transport.current().pauseBatches()
 	lane := f.extensions
 	lane.AnswerTime = answerTime
-	for i := 0; i < 2*maxFlights; i++ {
+	for range 2 * maxFlights {
 		lane.Add(&Entry{
 			Request:  []byte(`{"key":"k"}`),
 			Patience: func() time.Duration { return time.Hour },

@@ -13,9 +13,7 @@ import (
 // then equal, so a cache has no answer for them, even if a proxy drops the header that carries the nonce.
 func withNonce(request any) (nonce string, body []byte, err error) {
 	var random [16]byte
-	if _, err := rand.Read(random[:]); err != nil {
-		return "", nil, err
-	}
+	rand.Read(random[:])
 	if message, isBinary := request.(Protobuf); isBinary {
 		// Only the outcomes of Once are binary. A cache is harmless there: the lease id makes each body unique to its
 		// attempt, and a repetition has the same answer.
@@ -27,7 +25,7 @@ func withNonce(request any) (nonce string, body []byte, err error) {
 	}
 	// After the opening brace, each bit becomes a space or a tab.
 	body = []byte{'{'}
-	for bit := 0; bit < 8*len(random); bit++ {
+	for bit := range 8 * len(random) {
 		body = append(body, " \t"[random[bit/8]>>(bit%8)&1])
 	}
 	return hex.EncodeToString(random[:]), append(body, object[1:]...), nil

@@ -27,7 +27,7 @@ func (b *overlapBudget) take(now instant) bool {
 	b.mutex.Lock()
 	defer b.mutex.Unlock()
 	// The bucket is counted in time: missing is how long it would take to refill after this call.
-	missing := longer(b.fullAt-now.Monotonic, 0) + overlapInterval
+	missing := max(b.fullAt-now.Monotonic, 0) + overlapInterval
 	if missing > maxOverlaps*overlapInterval {
 		return false
 	}

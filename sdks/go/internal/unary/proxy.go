@@ -38,7 +38,7 @@ func ProxyFor(server *url.URL, getenv func(string) string) (*url.URL, error) {
 // isListed reports whether an entry of a no_proxy list matches a server.
 func isListed(server *url.URL, list string) bool {
 	host, port := strings.TrimSuffix(strings.ToLower(server.Hostname()), "."), portOf(server)
-	for _, entry := range strings.Split(strings.ToLower(list), ",") {
+	for entry := range strings.SplitSeq(strings.ToLower(list), ",") {
 		entry = strings.TrimSpace(entry)
 		if entryHost, entryPort, err := net.SplitHostPort(entry); err == nil {
 			if entry = entryHost; entryPort != port {

@@ -19,7 +19,7 @@ func TestNoProxy(t *testing.T) {
 		{"10.0.0.0/8:81", "10.0.0.1:81", "10.0.0.1"},
 	} {
 		for hosts, wantsProxy := range map[string]bool{c.direct: false, c.proxied: true} {
-			for _, host := range strings.Fields(hosts) {
+			for host := range strings.FieldsSeq(hosts) {
 				for _, env := range []map[string]string{
 					{"http_proxy": "proxy:3128", "NO_PROXY": c.list},
 					{"HTTP_PROXY": "http://proxy:3128", "no_proxy": c.list + ",", "NO_PROXY": "*"},

@@ -17,6 +17,6 @@ func ExtensionDelay(remaining time.Duration) time.Duration { return remaining / 
 // ExtensionPatience returns how long a server may be silent before the next one is asked too. expected is how long
 // answers take at present, so that servers that are all slow do not get each call twice.
 func ExtensionPatience(remaining, expected time.Duration) time.Duration {
-	usual := longer(minExtendPatience, shorter(remaining/4, maxExtendPatience))
-	return longer(usual, shorter(2*expected, remaining/2))
+	usual := max(minExtendPatience, min(remaining/4, maxExtendPatience))
+	return max(usual, min(2*expected, remaining/2))
 }

@@ -28,7 +28,7 @@ const (
 
 type instant = driver.Instant
 
-var now, shorter, longer, sleep = driver.Now, driver.Shorter, driver.Longer, driver.Sleep
+var now, sleep = driver.Now, driver.Sleep
 
 // wire makes single tries of calls, over HTTP or through a driver.
 type wire interface {

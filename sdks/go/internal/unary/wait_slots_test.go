@@ -46,7 +46,7 @@ func TestWaitersBeyondTheConnectionLimitTakeTurnsAndBlockNothing(t *testing.T) {
 	var once sync.Once
 	letProceed := func() { once.Do(func() { close(proceed) }) }
 	defer letProceed()
-	for i := 0; i < count; i++ {
+	for i := range count {
 		go f.acquire(ctx, fmt.Sprint("busy", i))
 	}
 	eventually(t, "all connections to be in use", func() bool { return waiting.Load() >= limit })

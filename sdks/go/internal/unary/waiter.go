@@ -72,9 +72,9 @@ func (w *waiter) left() time.Duration { return w.terms.Wait - w.transport.Now().
 // window returns how long the next call may wait at the server.
 func (w *waiter) window() time.Duration {
 	if w.verdictAt.IsZero() {
-		return shorter(w.left(), MaxWait)
+		return min(w.left(), MaxWait)
 	}
-	return shorter(shorter(w.left(), MaxWait), time.Until(w.verdictAt))
+	return min(w.left(), MaxWait, time.Until(w.verdictAt))
 }
 
 // wait returns nil once Grant and Sent are set.
@@ -94,7 +94,7 @@ func (w *waiter) wait(ctx context.Context) error {
 	// At the context's deadline, an answer that the lock is held counts only if it arrived after freshAfter.
 	var freshAfter time.Time
 	if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) < w.terms.Wait+maxVerdictLead {
-		lead := shorter(time.Until(deadline)/2, maxVerdictLead)
+		lead := min(time.Until(deadline)/2, maxVerdictLead)
 		w.verdictAt, freshAfter = deadline.Add(-lead), deadline.Add(-2*lead)
 	}
 	// RunScheduled needs a definite answer, so a refusal that names no holder is doubted, once, and asked again.
@@ -200,8 +200,8 @@ func (w *waiter) ask(ctx context.Context) *Error {
 		} else {
 			if w.hasMissed {
 				// Short calls find a silent server quickly. Longer ones make a long wait cheap for the servers.
-				wanted := shorter(2*w.transport.Now().Since(w.started), w.window()+CallTimeout)
-				acquire.timeout = longer(CallTimeout, shorter(wanted, maxAcquireTimeout))
+				wanted := min(2*w.transport.Now().Since(w.started), w.window()+CallTimeout)
+				acquire.timeout = max(CallTimeout, min(wanted, maxAcquireTimeout))
 			}
 			acquire.serverTimeout = acquire.timeout - answerAllowance
 		}

@@ -58,7 +58,7 @@ func (t *Transport) Stream(ctx context.Context, to *Server, request WatchRequest
 	defer silence.Stop()
 	err := t.watch(ctx, to, request, func(response WatchResponse) {
 		interval := time.Duration(response.ProgressIntervalMs) * time.Millisecond
-		silence.Reset(longer(firstResponseTimeout, silentIntervals*interval))
+		silence.Reset(max(firstResponseTimeout, silentIntervals*interval))
 		apply(response)
 	})
 	if ctx.Err() != nil {

@@ -31,9 +31,7 @@ func holdLeases(target string, count int) (stop func() int64) {
 	for range count {
 		confirmed := time.Now()
 		extend, disconnect := holders[os.Args[1]](target, "bench/held/"+rand.Text())
-		running.Add(1)
-		go func() {
-			defer running.Done()
+		running.Go(func() {
 			defer disconnect()
 			for !isOver.Load() {
 				time.Sleep(holderTTL/3 - time.Since(confirmed))
@@ -44,7 +42,7 @@ func holdLeases(target string, count int) (stop func() int64) {
 				}
 				confirmed = sent
 			}
-		}()
+		})
 	}
 	return func() int64 {
 		isOver.Store(true)

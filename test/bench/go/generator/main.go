@@ -108,8 +108,7 @@ func lockWorkers(j job) (steps []func(), disconnect func()) {
 	return steps, func() {
 		var closing sync.WaitGroup
 		for _, client := range clients {
-			closing.Add(1)
-			go func() { client.close(); closing.Done() }()
+			closing.Go(client.close)
 		}
 		closing.Wait()
 	}
@@ -124,9 +123,7 @@ func measure(steps []func(), j job) map[string]float64 {
 	finished.Store(0)
 	skipsHold.Store(j.Window.WarmUpOperations > 0)
 	for worker, step := range steps {
-		workers.Add(1)
-		go func() {
-			defer workers.Done()
+		workers.Go(func() {
 			for turn := worker; turn == worker || !isOver.Load(); turn += len(steps) {
 				if j.Load.PerSecond > 0 {
 					time.Sleep(milliseconds(float64(turn)*1000/j.Load.PerSecond) - time.Since(started))
@@ -138,7 +135,7 @@ func measure(steps []func(), j job) map[string]float64 {
 					latencies[worker] = append(latencies[worker], time.Since(begun).Seconds()*1000)
 				}
 			}
-		}()
+		})
 	}
 	awaitFinished(j.Window.WarmUpOperations)
 	skipsHold.Store(false)

@@ -25,14 +25,12 @@ func main() {
 	leases := make([]*holdfast.Lease, must(strconv.Atoi(os.Args[3])))
 	var acquiring sync.WaitGroup
 	for first := range workers {
-		acquiring.Add(1)
-		go func() {
-			defer acquiring.Done()
+		acquiring.Go(func() {
 			for i := first; i < len(leases); i += workers {
 				name := holdfast.Exclusive(fmt.Sprintf("orders/%025d", i))
 				leases[i] = must(clients[i%len(clients)].Acquire(context.Background(), name))
 			}
-		}()
+		})
 	}
 	acquiring.Wait()
 	for ; ; time.Sleep(time.Second) {

@@ -65,9 +65,9 @@ func TestGuard(t *testing.T) {
 	}
 
 	statements := orm.ConnPool.(*gorm.PreparedStmtDB).Stmts
-	before := len(statements)
+	before := len(statements.Keys())
 	expect(t, client.Do(ctx, holdfast.Exclusive("b"), withGORM), nil)
-	if len(statements) != before {
+	if len(statements.Keys()) != before {
 		t.Fatal("GORM keeps a statement for each token")
 	}
 

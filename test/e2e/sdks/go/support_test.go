@@ -74,10 +74,10 @@ func post(url, body string) error {
 func inParallel(t *testing.T, count int, each func(int) error) {
 	t.Helper()
 	results := make(chan error, count)
-	for i := 0; i < count; i++ {
+	for i := range count {
 		go func(i int) { results <- each(i) }(i)
 	}
-	for i := 0; i < count; i++ {
+	for range count {
 		expect(t, <-results, nil)
 	}
 }

@@ -36,7 +36,7 @@ type wait struct {
 // Acquire implements driver.Locker.
 func (s *Session) Acquire(wanted driver.Request, holder driver.Holder) (cancel func()) {
 	s.started++
-	r := &request{Request: wanted, holder: holder, number: s.started, wait: wait{startedAt: s.now()}}
+	r := &request{Request: wanted, holder: holder, number: s.started, startedAt: s.now()}
 	giveUp := func() {
 		if r.stage <= open {
 			s.fail(r, s.verdict(r))

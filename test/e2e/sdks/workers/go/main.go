@@ -8,6 +8,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"os/signal"
 	"time"
@@ -91,9 +92,7 @@ func report(kind string, fields event, err error) {
 			e["outcome"] = o.name
 		}
 	}
-	for name, value := range fields {
-		e[name] = value
-	}
+	maps.Copy(e, fields)
 	if e["outcome"] == nil {
 		panic(err)
 	}
