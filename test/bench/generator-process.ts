@@ -7,9 +7,9 @@ import {
   GO_GENERATOR,
   JAVA,
   JAVA_DRIVERS,
-  PYTHON,
   PYTHON_GENERATOR,
   PYTHON_SDK,
+  providePython,
 } from './project-files.js';
 import { stopped } from './systems/children.js';
 
@@ -62,5 +62,5 @@ export class GeneratorProcess {
 function commandOf(driver: DriverName): readonly [string, ...string[]] {
   if (driver in DRIVERS) return [process.execPath, GENERATOR_MAIN];
   if (driver.startsWith('java-')) return [JAVA, `@${JAVA_DRIVERS}/${driver}.args`];
-  return driver.startsWith('python-') ? [PYTHON, PYTHON_GENERATOR] : [GO_GENERATOR];
+  return driver.startsWith('python-') ? [providePython(), PYTHON_GENERATOR] : [GO_GENERATOR];
 }

@@ -2,7 +2,7 @@ import { execFileSync, spawnSync } from 'node:child_process';
 import { commitText, setupText, VERSION } from '../support/machine.js';
 import { providePostgres } from '../support/postgres/provide-postgres.js';
 import { provideRedis } from '../support/provide-redis.js';
-import { CONDA_TOOLS, GO_BUILD, JAVA_BUILD, PYTHON } from './project-files.js';
+import { GO_BUILD, JAVA_BUILD, providePython } from './project-files.js';
 import { publish } from './report/publish.js';
 import { figuresTable } from './report/tables.js';
 import { ALL_ROWS } from './rows/all-rows.js';
@@ -57,8 +57,7 @@ function providePeers(): string {
     if (presence.kind === 'missing') throw new Error(presence.why);
     return `${name} ${presence.version}`;
   });
-  execFileSync(CONDA_TOOLS, ['python'], { stdio: ['ignore', 'ignore', 'inherit'] });
-  const python = execFileSync(PYTHON, ['--version'], { encoding: 'utf8' }).trim();
+  const python = execFileSync(providePython(), ['--version'], { encoding: 'utf8' }).trim();
   return [python, `etcd ${etcdVersion()}`, ...stores].join(', ');
 }
 

@@ -1,3 +1,4 @@
+import { execFileSync } from 'node:child_process';
 import { join } from 'node:path';
 import { ROOT } from '../support/project-root.js';
 
@@ -12,11 +13,8 @@ export const DOCUMENT = join(ROOT, 'docs/internals/benchmark-results.md');
 export const CAPACITY = join(ROOT, 'docs/internals/capacity.md');
 export const OUTAGES_PAGE = join(ROOT, 'docs/operations/outages.md');
 export const CHART = join(ROOT, 'docs/reference/benchmarks.svg');
-export const CONDA_TOOLS = join(ROOT, 'scripts/tools/conda-tools');
 export const PYTHON_GENERATOR = join(ROOT, 'test/bench/python/generator.py');
 export const PYTHON_SDK = join(ROOT, 'sdks/python/src');
-/** `CONDA_TOOLS` provides this program. */
-export const PYTHON = join(ROOT, 'build/conda/python/bin/python');
 /** Provides the program below, and its argument file for each driver in the folder. */
 export const JAVA_BUILD = join(ROOT, 'test/bench/java/build');
 export const JAVA = join(ROOT, 'build/conda/java/bin/java');
@@ -28,3 +26,9 @@ export const GO_HOLDER = join(ROOT, '.tools/bench/bin/holder');
 export const DEBIAN_ETCD = join(ROOT, '.tools/bench/usr/bin/etcd');
 /** Data directories of ours and the peer, side by side on one disk; ignored by git. */
 export const SCRATCH = join(ROOT, 'build/bench');
+
+/** Installs Python with the SDK's dependencies and redis-py where necessary, and returns the interpreter. */
+export function providePython(): string {
+  const script = join(ROOT, 'scripts/tools/python-env');
+  return join(execFileSync(script, { encoding: 'utf8', stdio: ['ignore', 'pipe', 'inherit'] }).trim(), 'bin/python');
+}

@@ -2,7 +2,6 @@
 
 import asyncio
 import contextlib
-import sys
 import unittest
 import uuid
 from datetime import UTC, datetime
@@ -107,15 +106,13 @@ SHAPES = {
     "second group, wrapped": lambda step: after_ignoring(group(fail), wrapped(group(step))),
     "second group with a busy block": lambda step: after_ignoring(group(fail), group(step, block=fail_in_cleanup)),
 }
-COUNTS_EXACTLY = sys.version_info >= (3, 13)
 # The name, the shape, whether the task is cancelled, and whether the client takes it to be.
 TABLE = [
     *((name, shape, cancels, cancels) for name, shape in SHAPES.items() for cancels in (False, True)),
     ("ignored cancellation", lambda step: after_ignoring(step, fail), True, True),
     ("timeout in a second group", lambda step: after_ignoring(group(step), group(block=time_out)), False, False),
-    # The two limits that docs/reference/client-limits.md states.
-    ("ignored group", lambda step: after_ignoring(group(step), fail), False, not COUNTS_EXACTLY),
-    ("group that is failing", lambda step: group(fail, with_cleanup(fail_in_cleanup, step)), True, COUNTS_EXACTLY),
+    ("ignored group", lambda step: after_ignoring(group(step), fail), False, False),
+    ("group that is failing", lambda step: group(fail, with_cleanup(fail_in_cleanup, step)), True, True),
 ]
 
 
@@ -206,3 +203,9 @@ class FailedOrCancelled(unittest.IsolatedAsyncioTestCase):
             terms = []
             await self.client.campaign(str(uuid.uuid4()), lead)
             self.assertEqual((len(terms), asyncio.current_task().cancelling()), (2, 0), is_waiting)
+
+    async def test_a_leader_ends_when_on_error_cancels_its_task(self):
+        lead = mock.AsyncMock(side_effect=[OSError, None])
+        task = asyncio.create_task(self.client.campaign(str(uuid.uuid4()), lead, on_error=lambda _: task.cancel()))
+        await asyncio.wait([task], timeout=PATIENCE)
+        self.assertEqual((task.cancelled(), lead.await_count), (True, 1))

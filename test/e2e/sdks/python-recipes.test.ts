@@ -98,20 +98,17 @@ describe("the manual's Python recipe", () => {
     }
   });
 
-  // Debian's FastAPI has no scopes for dependencies.
-  if (process.env['SDK_TOOLS'] !== 'debian') {
-    it('for FastAPI reports only a payment that has committed, and gives a late commit ten minutes', async () => {
-      const { program, url } = await serve('payments', 'payments:app', { DATABASE_URL: database.url });
-      // After an exception, uvicorn closes the connection without saying so in its response.
-      const headers = { 'Idempotency-Key': 'a', Connection: 'close' };
-      const post = (path: string) => fetch(`${url}/${path}`, { method: 'POST', headers });
-      expect((await post('pay-and-ignore-an-error/50')).status).to.equal(500);
-      expect(await paymentsOf(50)).to.deep.equal([]);
-      for (const _ of [1, 2]) expect([await (await post('pay/50')).json()]).to.deep.equal(await paymentsOf(50));
-      await post('pay-before-a-task');
-      expect((await program.prints(/(?<=^limit )\w+\n/m))[0]).to.equal('600001ms\n');
-    });
-  }
+  it('for FastAPI reports only a payment that has committed, and gives a late commit ten minutes', async () => {
+    const { program, url } = await serve('payments', 'payments:app', { DATABASE_URL: database.url });
+    // After an exception, uvicorn closes the connection without saying so in its response.
+    const headers = { 'Idempotency-Key': 'a', Connection: 'close' };
+    const post = (path: string) => fetch(`${url}/${path}`, { method: 'POST', headers });
+    expect((await post('pay-and-ignore-an-error/50')).status).to.equal(500);
+    expect(await paymentsOf(50)).to.deep.equal([]);
+    for (const _ of [1, 2]) expect([await (await post('pay/50')).json()]).to.deep.equal(await paymentsOf(50));
+    await post('pay-before-a-task');
+    expect((await program.prints(/(?<=^limit )\w+\n/m))[0]).to.equal('600001ms\n');
+  });
 
   it('for FastAPI streams under a permit, with more requests than threads', async () => {
     const { get, program } = await serve('exports', 'exports:app', { ROWS: '2' });

@@ -9,6 +9,7 @@ import { blocksOf, pageText } from '#support/markdown-blocks.js';
 import { sharedPostgres } from '#support/postgres/postgres-server.js';
 import { ROOT } from '#support/project-root.js';
 import { itWith, V0_12 } from '#support/releases.js';
+import { OLDEST_DEPENDENCIES, pathWith, SQLALCHEMY_PATHS } from '#support/sdks/clients.js';
 import { PythonProgram } from '#support/sdks/python-program.js';
 import { PYTHON } from '#support/sdks/worker.js';
 import { type ServerProcess, startServer } from '#support/server-process.js';
@@ -48,10 +49,10 @@ client = holdfast.Client(sys.argv[2])`;
   });
 
   /** Runs modules of `sdks/python/tests`. */
-  async function passes(modules: readonly string[], env: Record<string, string>, interpreter = PYTHON): Promise<void> {
+  async function passes(modules: readonly string[], env: Record<string, string>): Promise<void> {
     const servers = { TEST_SERVER: server.address, TEST_GRPC_SERVER: server.address, TEST_HTTP_SERVER: server.httpUrl };
     const options = { cwd: join(ROOT, 'sdks/python/tests'), env: { ...process.env, ...servers, ...env } };
-    const suite = new PythonProgram(['-m', 'unittest', ...modules], options, interpreter);
+    const suite = new PythonProgram(['-m', 'unittest', ...modules], options);
     const report = await suite.finish(undefined, SUITE_MS);
     expect(report).to.match(/^Ran [1-9]\d+ tests.*\n\nOK\n/m);
   }
@@ -64,18 +65,14 @@ client = holdfast.Client(sys.argv[2])`;
   it('passes the tests of its features over HTTP too', () =>
     passes(['test_locks', 'test_once', 'test_lifetime', 'test_watches'], { TEST_SERVER: server.httpUrl }));
 
-  for (const interpreter of process.env['SDK_OTHER_PYTHONS']?.split(':') ?? []) {
-    it(`passes the tests that depend on the interpreter with ${basename(interpreter)}`, () =>
-      passes(['test_locks', 'test_interruptions', 'test_cancellation'], {}, interpreter));
-  }
+  it('passes the tests of its transports and locks with the oldest supported grpcio and protobuf', () =>
+    passes(['test_transports', 'test_locks', 'test_once', 'test_watches'], pathWith(OLDEST_DEPENDENCIES)));
 
-  // Debian has only one version, which is on the usual path.
-  for (const path of process.env['SDK_SQLALCHEMY_PATHS']?.split(':') ?? ['']) {
-    it(`fences sessions with ${basename(path) || "Debian's SQLAlchemy"}`, async () => {
+  for (const path of SQLALCHEMY_PATHS) {
+    it(`fences sessions with ${basename(path)}`, async () => {
       const database = await (await sharedPostgres()).newDatabase();
-      const PYTHONPATH = [path, process.env['PYTHONPATH']].filter(Boolean).join(':');
       const modules = ['orm_sessions', 'test_refusals.Refusals'];
-      await passes(modules, { TEST_DATABASE: database.url, PYTHONPATH }).finally(() => database.stop());
+      await passes(modules, { TEST_DATABASE: database.url, ...pathWith(path) }).finally(() => database.stop());
     });
   }
 

@@ -9,6 +9,7 @@ import pg from 'pg';
 import { awaitAll, eventually, PATIENCE_MS } from '#support/deadline.js';
 import { type PgBouncer, startPgBouncer } from '#support/postgres/pgbouncer.js';
 import { endPool, PostgresServer, type TestDatabase } from '#support/postgres/postgres-server.js';
+import { pathWith, SQLALCHEMY_PATHS } from '#support/sdks/clients.js';
 import { BUILD_LIMIT_MS } from '#support/sdks/java.js';
 import { Fingerprint } from '../../../client/src/once/fingerprint.js';
 import { COMPLETION_MISSING } from '../../../client/src/once/intent.js';
@@ -386,11 +387,11 @@ interface Setup {
 const SETUPS: readonly Setup[] = [
   { title: 'Python', language: 'python' },
   { title: 'Python through PgBouncer', language: 'python', isPooled: true },
-  ...(process.env['SDK_SQLALCHEMY_PATHS']?.split(':') ?? [])
-    // The usual Python has 2.0.
-    .filter((path) => !basename(path).includes('-2.0.'))
+  ...SQLALCHEMY_PATHS
+    // The usual Python has 2.1.
+    .filter((path) => !path.endsWith('-2.1'))
     .map((path): Setup => {
-      const env = { PYTHONPATH: `${path}:${process.env['PYTHONPATH']}` };
+      const env = pathWith(path);
       return {
         title: `Python with ${basename(path)}`,
         language: 'python',

@@ -8,9 +8,9 @@ import { runIn, suiteFolder } from './support/dist.js';
 
 const LIBRARIES = [
   'sentry-sdk==3.1.0',
-  'opentelemetry-sdk==1.45.2',
-  'opentelemetry-instrumentation-grpc==0.66b2',
-  'opentelemetry-instrumentation-threading==0.66b2',
+  'opentelemetry-sdk==1.46.2',
+  'opentelemetry-instrumentation-grpc==0.67b2',
+  'opentelemetry-instrumentation-threading==0.67b2',
 ];
 const PROGRAM = join(ROOT, 'test/support/sdks/monitored.py');
 /** Each lock of the program, with the request that acquires it. */
@@ -29,7 +29,7 @@ describe('the Python SDK under monitoring agents', () => {
   before(async function () {
     this.timeout(900_000);
     authority = new CertificateAuthority();
-    python = join(await runIn(ROOT, 'scripts/tools/conda-tools', 'python'), 'python');
+    python = join(await runIn(ROOT, 'scripts/tools/python-env'), 'bin/python');
     await runIn(folder, python, '-m', 'pip', 'install', '--quiet', '--target', 'site', ...LIBRARIES);
   });
   after(() => authority.remove());

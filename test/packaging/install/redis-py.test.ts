@@ -34,7 +34,7 @@ describe('the documented migration from redis-py', () => {
 
   before(async function () {
     this.timeout(900_000);
-    python = join(await runIn(ROOT, 'scripts/tools/conda-tools', 'python'), 'python');
+    python = join(await runIn(ROOT, 'scripts/tools/python-env'), 'bin/python');
     [node, server] = await Promise.all([startRedis(), startServer()]);
   });
   after(() => Promise.all([node.stop(), server.stop()]));

@@ -10,6 +10,10 @@ export const CHECKED: WorkerProgram | undefined = JSON.parse(process.env['CHECKE
 
 /** The Python that has the built wheel on its path. */
 export const PYTHON = required('SDK_PYTHON');
+/** Folders with other versions of Python's libraries, for `pathWith`. */
+export const OLDEST_DEPENDENCIES = required('SDK_OLDEST_DEPENDENCIES');
+export const SQLALCHEMY_PATHS = required('SDK_SQLALCHEMY_PATHS').split(':');
+export const pathWith = (folder: string) => ({ PYTHONPATH: `${folder}:${required('PYTHONPATH')}` });
 const BUILT_WORKERS = required('SDK_WORKERS');
 
 function required(variable: string): string {

@@ -7,8 +7,8 @@ import { PYTHON } from './worker.js';
 export class PythonProgram extends Child {
   static readonly #started: PythonProgram[] = [];
 
-  constructor(args: readonly string[], options: SpawnOptionsWithoutStdio = {}, python = PYTHON) {
-    super([python, '-u', ...args], { ...options, stdio: 'pipe' });
+  constructor(args: readonly string[], options: SpawnOptionsWithoutStdio = {}) {
+    super([PYTHON, '-u', ...args], { ...options, stdio: 'pipe' });
     PythonProgram.#started.push(this);
   }
 

@@ -1,8 +1,9 @@
 """The exceptions of this package."""
 
-from typing import Any, Literal, TypeAlias
+from typing import Any, Literal
 
-LossCause: TypeAlias = Literal["deadline", "expired", "revoked", "displaced", "released", "closed"]
+# A `type` statement would hide the values from `typing.get_args`.
+LossCause = Literal["deadline", "expired", "revoked", "displaced", "released", "closed"]
 
 
 class HoldfastError(Exception):

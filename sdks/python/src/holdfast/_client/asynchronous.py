@@ -6,7 +6,7 @@ import inspect
 import math
 from collections.abc import Awaitable, Callable, Sequence
 from datetime import datetime
-from typing import Any, Literal, Self, TypeVar, overload
+from typing import Any, Literal, Self, overload
 
 from .._errors import HeldError, HoldfastError, InProgressError
 from .._jobs.catch_up import CatchUp, CatchUpCall
@@ -15,7 +15,7 @@ from .._jobs.schedule import Schedule, Skipped, Tick
 from .._jobs.scheduler import ErrorHandler, reporting_failure
 from .._locks.lease import AsyncLease
 from .._locks.lock import AsyncLock, refuse_deferred
-from .._locks.rejoining import Rejoining, is_loss_of, pauses
+from .._locks.rejoining import Rejoining, pauses
 from .._locks.stopping import StoppableAcquisition, cancelled_by
 from .._records.once import Answer, Attempt, Done, Host, NotDone, OnceCall
 from .._runtime.cancellation import Cancellations
@@ -25,8 +25,6 @@ from .._watching.watch import AsyncWatch
 from .._watching.watch_state import NameHolder, NameState
 from .base import DEFAULT_TOLERANCE, DEFAULT_WAIT, RESYNC_TIMEOUT, BaseClient, Holder, check_tick_work, holders_of
 
-T = TypeVar("T")
-
 
 class AsyncClient(BaseClient[AsyncLock]):
     """A client for asyncio. Create one per process and share it between tasks."""
@@ -34,7 +32,7 @@ class AsyncClient(BaseClient[AsyncLock]):
     _lock_type = AsyncLock
 
     @overload
-    async def campaign(
+    async def campaign[T](
         self,
         name: str,
         lead: Callable[[AsyncLease], Awaitable[T]],
@@ -47,7 +45,7 @@ class AsyncClient(BaseClient[AsyncLock]):
     ) -> T: ...
 
     @overload
-    async def campaign(
+    async def campaign[T](
         self,
         name: str,
         lead: Callable[[AsyncLease], Awaitable[T]],
@@ -60,7 +58,7 @@ class AsyncClient(BaseClient[AsyncLock]):
     ) -> T | None: ...
 
     @yielding
-    async def campaign(
+    async def campaign[T](
         self,
         name: str,
         lead: Callable[[AsyncLease], Awaitable[T]],
@@ -87,16 +85,15 @@ class AsyncClient(BaseClient[AsyncLock]):
                     rejoining.begin_term()
                     return await lead(lease)
             except Exception as error:
-                if cancellations.have_caused(error, in_doubt=not is_loss_of(lease, error)):
+                if cancellations.are_pending:
                     raise
                 delay = rejoining.delay_after(lease, error)
-                cancellations.clear()
                 for pause in pauses(delay, closing := self._background().closing, stop):
                     await await_done(closing, pause)
         return None
 
     @yielding
-    async def run_scheduled(
+    async def run_scheduled[T](
         self,
         name: str,
         work: Callable[[AsyncLease, datetime], Awaitable[T]],
@@ -161,7 +158,7 @@ class AsyncClient(BaseClient[AsyncLock]):
             scheduler = self._scheduler(name, work, cron, time_zone, every, tolerance, terms, catch_up, on_error)
             await scheduler.run(self._background(), run_tick)
 
-    async def _run_tick(
+    async def _run_tick[T](
         self,
         name: str,
         work: Callable[[AsyncLease, datetime], Awaitable[T]],
@@ -275,6 +272,6 @@ class AsyncClient(BaseClient[AsyncLock]):
         await self.close(self._grace)
 
 
-async def _result_of(future: Future[T]) -> T:
+async def _result_of[T](future: Future[T]) -> T:
     await awaitable(future)
     return future.result()

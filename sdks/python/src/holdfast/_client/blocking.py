@@ -6,7 +6,7 @@ import math
 import threading
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from datetime import datetime
-from typing import Any, Literal, Self, TypeVar, cast, overload
+from typing import Any, Literal, Self, cast, overload
 
 from .._django import ONCE_IN_ATOMIC, refuse_atomic_block
 from .._errors import HeldError, InProgressError
@@ -26,8 +26,6 @@ from .._watching.watch import Watch
 from .._watching.watch_state import NameHolder, NameState
 from .base import DEFAULT_TOLERANCE, DEFAULT_WAIT, RESYNC_TIMEOUT, BaseClient, Holder, check_tick_work, holders_of
 
-T = TypeVar("T")
-
 
 class Client(BaseClient[Lock]):
     """A blocking client. Create one per process and share it between threads."""
@@ -35,7 +33,7 @@ class Client(BaseClient[Lock]):
     _lock_type = Lock
 
     @overload
-    def campaign(
+    def campaign[T](
         self,
         name: str,
         lead: Callable[[Lease], T],
@@ -48,7 +46,7 @@ class Client(BaseClient[Lock]):
     ) -> T: ...
 
     @overload
-    def campaign(
+    def campaign[T](
         self,
         name: str,
         lead: Callable[[Lease], T],
@@ -60,7 +58,7 @@ class Client(BaseClient[Lock]):
         on_error: Callable[[Exception], object] | None = None,
     ) -> T | None: ...
 
-    def campaign(
+    def campaign[T](
         self,
         name: str,
         lead: Callable[[Lease], T],
@@ -95,7 +93,7 @@ class Client(BaseClient[Lock]):
                     closing.block(pause)
         return None
 
-    def run_scheduled(
+    def run_scheduled[T](
         self,
         name: str,
         work: Callable[[Lease, datetime], T],
@@ -150,7 +148,7 @@ class Client(BaseClient[Lock]):
             scheduler = self._scheduler(name, work, cron, time_zone, every, tolerance, terms, catch_up, on_error)
             _finish(scheduler.run(self._background(), run_tick))
 
-    def _run_tick(
+    def _run_tick[T](
         self,
         name: str,
         work: Callable[[Lease, datetime], T],
@@ -280,7 +278,7 @@ def _check_blocking(work: object) -> None:
         raise TypeError("invalid work: an async function needs AsyncClient")
 
 
-def _finish(coroutine: Coroutine[Any, Any, T]) -> T:
+def _finish[T](coroutine: Coroutine[Any, Any, T]) -> T:
     """Runs a coroutine that never suspends."""
     try:
         coroutine.send(None)

@@ -11,7 +11,7 @@ import os
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Any, Literal, TypeAlias
+from typing import Any, Literal
 
 from .._background import closed_error
 from .._errors import HeldError, HoldfastError, InProgressError, LeaseLostError, OutcomeUnknownError, UnavailableError
@@ -27,7 +27,7 @@ from .._transport.transport import Transport
 from ..v1 import idempotency_service_pb2 as pb
 from .schedule import CLOCK_CHECK_INTERVAL, EPOCH, Job, Reason, Schedule, Tick, TickAcquisition
 
-Work: TypeAlias = Callable[[Any, datetime], Awaitable[Any]]
+type Work = Callable[[Any, datetime], Awaitable[Any]]
 
 LAST_TICK_MS = 9_999_999_999_999
 MAX_NAME_BYTES = 256
@@ -225,7 +225,7 @@ class OwedTick:
 
     def _is_cancelled(self, error: Exception) -> bool:
         """Whether the work has raised this error in place of a cancellation."""
-        return self._cancellations.have_caused(error) or replaces_exit(error)
+        return self._cancellations.are_pending or replaces_exit(error)
 
     async def _run_while_owed(self) -> Tick[Any]:
         outage: HoldfastError | None = None

@@ -12,7 +12,7 @@ import threading
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
-from typing import Any, Generic, Literal, TypeAlias, TypeVar
+from typing import Any, Literal
 
 from .._background import closed_error
 from .._errors import HeldError, HoldfastError, UnavailableError
@@ -25,8 +25,7 @@ from .._runtime.loop import wait, warn
 from .._transport.transport import Transport
 from ..v1.lock_service_pb2 import AcquireRequest
 
-T = TypeVar("T")
-Reason: TypeAlias = Literal["claimed", "overlap", "late"]
+type Reason = Literal["claimed", "overlap", "late"]
 
 EPOCH = datetime.fromtimestamp(0, UTC)
 MILLISECOND = timedelta(milliseconds=1)
@@ -41,7 +40,7 @@ CLOCK_CHECK_INTERVAL = 1.0
 
 
 @dataclass(frozen=True)
-class Tick(Generic[T]):
+class Tick[T]:
     """What became of a tick in this call: the `result` of its run, or the `reason` for which it was skipped."""
 
     at: datetime
@@ -89,11 +88,11 @@ class Schedule:
         """Clocks may differ by the tolerance, and a tick may start as much too late. A tenth is added for drift."""
         return 2 * self.tolerance_ms + self.tolerance_ms // 10
 
-    def latest(self) -> "Schedule":
+    def latest(self) -> Schedule:
         """Returns the latest tick of the interval that is due."""
         return self.between(math.floor(self.now_ms() / self.every_ms) * self.every_ms)
 
-    def between(self, at_ms: int, next_ms: float = math.inf) -> "Schedule":
+    def between(self, at_ms: int, next_ms: float = math.inf) -> Schedule:
         """Returns another tick of this job, which may start only before `next_ms`."""
         tick = copy.copy(self)
         tick.at_ms, tick.next_ms = at_ms, next_ms

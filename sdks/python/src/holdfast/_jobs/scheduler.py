@@ -10,7 +10,7 @@ import threading
 from collections.abc import Awaitable, Callable, Iterator
 from datetime import datetime
 from functools import partial
-from typing import Any, Literal, TypeAlias
+from typing import Any, Literal
 from urllib.parse import quote
 
 from .._background import Background, end_daemon_at_exit
@@ -27,7 +27,7 @@ from .schedule import CLOCK_CHECK_INTERVAL, EPOCH, MILLISECOND, Job, Schedule, T
 from .skipped_ticks import SkippedTicks
 from .tick_times import TickTimes
 
-ErrorHandler: TypeAlias = Callable[[Exception, datetime | None], object]
+type ErrorHandler = Callable[[Exception, datetime | None], object]
 
 MIN_INTERVAL_MS = 100
 MAX_INTERVAL_MS = 366 * 86_400_000

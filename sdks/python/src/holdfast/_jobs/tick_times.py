@@ -25,7 +25,7 @@ class TickTimes:
         # The latest request's time, and its answer.
         self._asking: tuple[int, Future[Any]] | None = None
 
-    def copy(self) -> "TickTimes":
+    def copy(self) -> TickTimes:
         """Returns a copy that can look at the past without replacing this list."""
         other = TickTimes(self._cron, self._time_zone, self._every_ms)
         other._list = self._list

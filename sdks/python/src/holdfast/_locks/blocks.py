@@ -13,15 +13,13 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
 from types import FrameType
-from typing import Any, Generic, TypeVar, cast
-
-T = TypeVar("T")
+from typing import Any, cast
 
 _latest = threading.local()
 
 
 @dataclass
-class Statement(Generic[T]):
+class Statement[T]:
     """Carries a value from `__enter__` to the `__exit__` of the same `with` statement."""
 
     value: T | None = None
@@ -42,7 +40,7 @@ class _ExitMethod:
         return bound
 
 
-def tracked_exit(method: Callable[..., T]) -> Callable[..., T]:
+def tracked_exit[T](method: Callable[..., T]) -> Callable[..., T]:
     """Decorates `__exit__` or `__aexit__`. Called on an instance, the method also gets the keyword `statement`."""
     return cast(Callable[..., T], _ExitMethod(method))
 

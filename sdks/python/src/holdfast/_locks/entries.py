@@ -8,20 +8,17 @@ from collections import deque
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from functools import partial
-from typing import Generic, TypeVar
 
 from .blocks import Block, Statement
 from .interruption import Interruption
 from .lease import BaseLease
-
-L = TypeVar("L", bound=BaseLease)
 
 # How many lost leases from `acquire` a lock object remembers, so that `release` can report them.
 MAX_LOST_ENTRIES = 100
 
 
 @dataclass(eq=False)
-class Entry(Generic[L]):
+class Entry[L: BaseLease]:
     """One use of a lock object. `block` is `None` for `acquire`."""
 
     lease: L
@@ -44,7 +41,7 @@ class Entry(Generic[L]):
         return owner in (self.caller, self.runner)
 
 
-class Entries(Generic[L]):
+class Entries[L: BaseLease]:
     """The granted uses of one lock object. Other threads change them at any time, so searches work on a copy."""
 
     def __init__(self) -> None:

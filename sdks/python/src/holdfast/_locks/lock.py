@@ -3,10 +3,9 @@
 import asyncio
 import functools
 import inspect
-import sys
 import threading
 from collections.abc import Awaitable, Callable, Coroutine
-from typing import Any, Generic, ParamSpec, TypeVar
+from typing import Any
 
 from .._background import Background, end_daemon_at_exit
 from .._django import LOCK_IN_ATOMIC, refuse_atomic_block
@@ -22,13 +21,8 @@ from .entries import Entries, Entry
 from .interruption import Interruption
 from .lease import AsyncLease, BaseLease, Lease, LeaseState
 
-T = TypeVar("T")
-P = ParamSpec("P")
-L = TypeVar("L", bound=BaseLease)
-F = TypeVar("F", bound=Callable[..., Any])
 
-
-class BaseLock(Generic[L]):
+class BaseLock[L: BaseLease]:
     """Describes a lock. Each use sends a request with its own key, and gets its own lease."""
 
     _owner: Callable[[], object]
@@ -125,7 +119,7 @@ class Lock(BaseLock[Lease]):
         loss = entry.lease._release()
         _report(loss if self._raises_loss else None, error)
 
-    def __call__(self, function: Callable[P, T]) -> Callable[P, T]:
+    def __call__[**P, T](self, function: Callable[P, T]) -> Callable[P, T]:
         """Decorates a function, so that each call holds the lock."""
         deferring: tuple[Any, ...] = (
             inspect.iscoroutinefunction,
@@ -159,16 +153,6 @@ class Lock(BaseLock[Lease]):
             raise
 
 
-def _as_async(method: F) -> F:
-    """Marks a method that returns a coroutine, so that `inspect` and mocks take it for an async function."""
-    if sys.version_info >= (3, 12):
-        return inspect.markcoroutinefunction(method)
-    else:
-        # Python 3.11 has no public way.
-        vars(method)["_is_coroutine"] = vars(asyncio.coroutines).get("_is_coroutine")
-        return method
-
-
 class AsyncLock(BaseLock[AsyncLease]):
     """A lock of an `AsyncClient`. A loss cancels its block and raises `LeaseLostError`, like `asyncio.timeout`.
 
@@ -178,17 +162,17 @@ class AsyncLock(BaseLock[AsyncLease]):
     _owner = staticmethod(asyncio.current_task)
     _lease_type = AsyncLease
 
-    @_as_async
+    @inspect.markcoroutinefunction
     def acquire(self, *, wait: Duration | None = None) -> Coroutine[Any, Any, AsyncLease]:
         """Waits for the lock, or raises `HeldError`. A loss cancels nothing, so check the lease."""
         return self._acquire(wait, None, current_task())
 
-    @_as_async
+    @inspect.markcoroutinefunction
     def try_acquire(self) -> Coroutine[Any, Any, AsyncLease | None]:
         """Takes the lock without waiting, or returns `None` if it is held. An outage raises `UnavailableError`."""
         return self._try_acquire(current_task())
 
-    @_as_async
+    @inspect.markcoroutinefunction
     def release(self) -> Coroutine[Any, Any, None]:
         """Releases what this task acquired last. Raises `LeaseLostError` if the lease was lost before."""
         return self._release(current_task())
@@ -197,7 +181,7 @@ class AsyncLock(BaseLock[AsyncLease]):
         return await self._acquire(None, calling_block(), None)
 
     @tracked_exit
-    @_as_async
+    @inspect.markcoroutinefunction
     def __aexit__(
         self,
         _type: object,
@@ -214,7 +198,7 @@ class AsyncLock(BaseLock[AsyncLease]):
         entry.give_up()
         return self._exit(entry.lease, error)
 
-    def __call__(self, function: Callable[P, Awaitable[T]]) -> Callable[P, Coroutine[Any, Any, T]]:
+    def __call__[**P, T](self, function: Callable[P, Awaitable[T]]) -> Callable[P, Coroutine[Any, Any, T]]:
         """Decorates an async function, so that each call holds the lock."""
         if not inspect.iscoroutinefunction(function):
             raise TypeError("invalid function: decorate an async function, or use Client")
@@ -257,7 +241,7 @@ class AsyncLock(BaseLock[AsyncLease]):
         _report(loss if self._raises_loss else None, error)
 
 
-def refuse_deferred(result: T) -> T:
+def refuse_deferred[T](result: T) -> T:
     """Refuses a result whose work has not run yet, and so would run without the lease or never."""
     if inspect.isawaitable(result) or inspect.isgenerator(result) or inspect.isasyncgen(result):
         if inspect.iscoroutine(result):

@@ -3,7 +3,7 @@
 import base64
 import re
 from collections.abc import Sequence
-from typing import NamedTuple, TypeAlias, overload
+from typing import NamedTuple, overload
 
 FORMAT = re.compile(
     r"hfs1\.([\w-]+)\.([xs])\.([1-9]\d{0,18})\.([1-9]\d{0,9})\.(\d{1,3}(?:~\d{1,3}){0,14})?\.([\w-]+(?:~[\w-]+)*)\.end",
@@ -15,7 +15,7 @@ MAX_TOKEN = 2**63 - 1
 # The sender must not decide for how long a frozen receiver blocks its database.
 MAX_TTL_MS = 60_000
 
-Names: TypeAlias = str | Sequence[str]
+type Names = str | Sequence[str]
 
 
 class Grant(NamedTuple):

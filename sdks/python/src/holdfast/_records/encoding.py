@@ -53,7 +53,7 @@ def fingerprints_match(one: str, other: str, ignored: list[str]) -> bool:
     blanks = dict.fromkeys(ignored)
     try:
         return one == other or {**json.loads(one), **blanks} == {**json.loads(other), **blanks}
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return False
 
 

@@ -9,7 +9,7 @@ import inspect
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from types import FunctionType
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from .._background import closed_error
 from .._errors import (
@@ -29,8 +29,6 @@ from .._runtime.loop import warn
 from ..v1 import idempotency_service_pb2 as pb
 from .encoding import fingerprint_of, fingerprints_match, from_json, storable_message, stored_key, to_json
 
-L = TypeVar("L", bound=BaseLease)
-
 MAX_RESULT_BYTES = 60 * 1024
 MAX_FAILURE_BYTES = 56 * 1024
 MAX_MESSAGE_BYTES = 3900
@@ -40,7 +38,7 @@ STOPPED_EARLY = "was told to stop, and may have ended early"
 
 
 @dataclass(frozen=True)
-class Attempt(Generic[L]):
+class Attempt[L: BaseLease]:
     """One attempt at the work of a key. Pass `key` to other services as their idempotency key."""
 
     key: str

@@ -5,9 +5,8 @@ import time
 from datetime import timedelta
 from functools import partial
 from types import BuiltinFunctionType
-from typing import TypeAlias
 
-Duration: TypeAlias = float | timedelta
+type Duration = float | timedelta
 
 # freezegun replaces `time.time` and `time.monotonic`, also under other names in any module. Servers keep real time.
 # It does not look inside a `partial`, so these wrappers keep the real functions.
@@ -51,6 +50,6 @@ class Stopwatch:
         by_monotonic, by_wall = monotonic() - self._monotonic, wall() - self._wall
         return by_wall if by_wall > by_monotonic else by_monotonic
 
-    def until(self, later: "Stopwatch") -> float:
+    def until(self, later: Stopwatch) -> float:
         """Returns the seconds between the starts of two stopwatches."""
         return max(later._monotonic - self._monotonic, later._wall - self._wall)

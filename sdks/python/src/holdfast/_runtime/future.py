@@ -13,13 +13,11 @@ import threading
 from collections.abc import Callable, Coroutine, Iterator
 from functools import partial, wraps
 from types import BuiltinFunctionType, TracebackType
-from typing import Any, Generic, ParamSpec, TypeAlias, TypeVar, cast
+from typing import Any, cast
 
 from .._errors import HoldfastError
 
-T = TypeVar("T")
-P = ParamSpec("P")
-Action: TypeAlias = Callable[[], object]
+type Action = Callable[[], object]
 
 CANNOT_WAIT = "cannot wait: the call comes from a finalizer or from the client's own thread"
 
@@ -33,7 +31,7 @@ class OwnThread(threading.Thread):
         threading.current_thread()
 
 
-class Future(Generic[T]):
+class Future[T]:
     """Keeps the first outcome that any thread sets. A callback may run more than once, and must allow for that."""
 
     def __init__(self) -> None:
@@ -137,7 +135,7 @@ def _wake(waiter: asyncio.Future[None]) -> None:
         waiter.set_result(None)
 
 
-def yielding(method: Callable[P, Coroutine[Any, Any, T]]) -> Callable[P, Coroutine[Any, Any, T]]:
+def yielding[**P, T](method: Callable[P, Coroutine[Any, Any, T]]) -> Callable[P, Coroutine[Any, Any, T]]:
     """Lets other tasks run before a coroutine raises. A loop that catches its errors would otherwise starve them."""
 
     @wraps(method)
@@ -189,7 +187,7 @@ def thread_library() -> str | None:
     return str(getattr(threading.get_ident, "__module__", "green threads")).partition(".")[0]
 
 
-def new_queue() -> "queue.SimpleQueue[Any]":
+def new_queue() -> queue.SimpleQueue[Any]:
     """Unless threads are replaced, `put` is one step that nothing interrupts."""
     # eventlet does not replace the native queue, which would block all its threads.
     return cast(

@@ -16,12 +16,10 @@ import warnings
 import weakref
 from collections.abc import Coroutine, Generator, Hashable, Iterator
 from contextlib import contextmanager
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from .clock import Stopwatch
 from .future import Action, Future, OwnThread, new_queue
-
-T = TypeVar("T")
 
 log = logging.getLogger("holdfast")
 
@@ -109,9 +107,9 @@ class Loop:
         self._triggers[number] = trigger
         return disarm
 
-    def spawn(
+    def spawn[T](
         self, coroutine: Coroutine[Any, Any, T], *, is_awaited: bool = False, is_endless: bool = False
-    ) -> "Task[T]":
+    ) -> Task[T]:
         return Task(self, coroutine, is_awaited, is_endless)
 
     def set_timer(self, key: Hashable, delay: float, action: Action, resolution: float = TIMER_RESOLUTION) -> None:
@@ -161,7 +159,7 @@ class Loop:
             log.exception("client failure")
 
 
-class Task(Generic[T]):
+class Task[T]:
     """Runs a coroutine that suspends only through `wait`.
 
     Closing the client waits for a task that `is_awaited`, and then cancels it together with those that are endless.

@@ -2,10 +2,10 @@
 
 import socket
 import threading
-from typing import Any, TypeAlias
+from typing import Any
 
 # The address family, and the argument of `socket.connect`.
-Address: TypeAlias = tuple[int, tuple[Any, ...]]
+type Address = tuple[int, tuple[Any, ...]]
 
 
 class Host:

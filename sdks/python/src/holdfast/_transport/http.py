@@ -27,7 +27,7 @@ IDLE_TIMEOUT = 30.0
 # The system's certificates are read again after this time.
 CONTEXT_LIFETIME = 60.0
 
-_connections: set["Connection"] = set()
+_connections: set[Connection] = set()
 
 
 class HttpEndpoint:
@@ -77,7 +77,7 @@ class HttpEndpoint:
                 self._contexts = {version: _context_of(self._tls)}
             return self._contexts[version]
 
-    def _drop(self, connection: "Connection") -> None:
+    def _drop(self, connection: Connection) -> None:
         self._loop.clear_timer(connection)
         del self._idle[connection]
         connection.close()
@@ -161,7 +161,7 @@ class Connection:
                     # The final response still follows an interim one, and must not reach the next call.
                     is_complete = response.status >= 200 and response.isclosed() and not response.length
                     is_reusable = is_complete and not response.will_close
-        except (ConnectionError, ssl.SSLEOFError):
+        except ConnectionError, ssl.SSLEOFError:
             if not was_open or call.on_response or self._is_closed:
                 raise
         finally:

@@ -4,7 +4,7 @@ import math
 import os
 import threading
 from collections.abc import Callable
-from typing import Any, Generic, Self, TypeVar
+from typing import Any, Self
 
 from .._background import Background
 from .._errors import HoldfastError, UnavailableError
@@ -15,8 +15,6 @@ from .._transport.endpoint import Call, unavailable
 from .._transport.transport import CALL_TIMEOUT, Transport, backoff
 from ..v1 import lock_service_pb2 as pb
 from .watch_state import NameState, WatchState
-
-T = TypeVar("T")
 
 FIRST_RESPONSE_TIMEOUT = 5.0
 # A call is abandoned after this many progress intervals without a response.
@@ -112,7 +110,7 @@ class Feed:
             end()
 
 
-class BaseWatch(Generic[T]):
+class BaseWatch[T]:
     def __init__(self, client: object, feed: Feed, select: Callable[[NameState], T], *, is_distinct: bool) -> None:
         self._client = client
         self._feed = feed
@@ -142,7 +140,7 @@ class BaseWatch(Generic[T]):
         return change
 
 
-class Watch(BaseWatch[T]):
+class Watch[T](BaseWatch[T]):
     """Yields the current state, and then its changes. A slow consumer gets only the latest state of each name."""
 
     def __iter__(self) -> Self:
@@ -156,7 +154,7 @@ class Watch(BaseWatch[T]):
         raise StopIteration
 
 
-class AsyncWatch(BaseWatch[T]):
+class AsyncWatch[T](BaseWatch[T]):
     """Like `Watch`, for `async for`."""
 
     def __aiter__(self) -> Self:
