@@ -1,4 +1,4 @@
-// Generates proto/openapi.json from the proto files with the generator of grpc-gateway. Needs Go 1.26.
+// Generates proto/openapi.json from the proto files with the generator of grpc-gateway. Needs Go 1.27.
 // usage: node scripts/generators/generate-openapi.mjs
 import { execFileSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
@@ -7,7 +7,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 
 const ROOT = join(import.meta.dirname, '../..');
-const GENERATOR = 'github.com/grpc-ecosystem/grpc-gateway/v2/protoc-gen-openapiv3@v2.34.0';
+const GENERATOR = 'github.com/grpc-ecosystem/grpc-gateway/v2/protoc-gen-openapiv3@v2.35.0';
 const FILES = ['lock', 'idempotency', 'admin', 'schedule'].map((name) => `holdfast/v1/${name}_service`);
 
 /** The error of the Connect protocol, which no proto file describes. */
