@@ -44,7 +44,7 @@ export async function traceSettings(
     read(variable, Object.keys(choices).join(', '), (value) => new Map(Object.entries(choices)).get(value));
   const number = (variable: string, least: number, most: number): number | undefined =>
     read(variable, `${least} to ${most}`, (value) => (+value >= least && +value <= most ? +value : undefined));
-  const batching = (name: string): number | undefined => number(`OTEL_BSP_${name}`, 1, 2 ** 31 - 1);
+  const batching = (name: string, least = 1): number | undefined => number(`OTEL_BSP_${name}`, least, 2 ** 31 - 1);
 
   // Called only to report an unsupported value.
   choice('OTEL_TRACES_EXPORTER', { otlp: true, none: false });
@@ -59,7 +59,7 @@ export async function traceSettings(
     // A busy server fills the SDK's default of 2,048 spans in 50 ms.
     maxQueueSize: batching('MAX_QUEUE_SIZE') ?? 8_192,
     maxExportBatchSize: batching('MAX_EXPORT_BATCH_SIZE') ?? 1_024,
-    scheduledDelayMillis: batching('SCHEDULE_DELAY') ?? 5_000,
+    scheduledDelayMillis: batching('SCHEDULE_DELAY', 0) ?? 5_000,
     exportTimeoutMillis: batching('EXPORT_TIMEOUT') ?? 30_000,
   };
 }

@@ -75,7 +75,8 @@ export function startTracing(
       const span = startChild('holdfast.node', parent);
       return (vote) => span.setAttributes({ 'holdfast.node': node, 'holdfast.vote': vote }).end();
     },
-    close: () => provider.shutdown(),
+    // The SDK rejects if an export outlasts its timeout.
+    close: () => provider.shutdown().catch(() => delivery.abandon()),
     abandonExports: () => delivery.abandon(),
   };
 }

@@ -152,10 +152,12 @@ describe('traces of holdfast-server', () => {
         OTEL_EXPORTER_OTLP_PROTOCOL: 'http/protobuf',
       }),
       stopped({ OTEL_EXPORTER_OTLP_TRACES_ENDPOINT: 'http://127.0.0.1:1/v1/traces' }),
+      stopped({ OTEL_EXPORTER_OTLP_ENDPOINT: 'http://127.0.0.1:1', OTEL_BSP_EXPORT_TIMEOUT: '10' }),
     ]);
     refusing.close();
     expect(ends).to.deep.equal([
       [clean, 'Not Found'],
+      [clean, 'the collector has not answered'],
       [clean, 'the collector has not answered'],
     ]);
     expect(refused).to.deep.equal(['application/x-protobuf']);

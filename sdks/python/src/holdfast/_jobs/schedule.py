@@ -25,7 +25,8 @@ from .._runtime.loop import wait, warn
 from .._transport.transport import Transport
 from ..v1.lock_service_pb2 import AcquireRequest
 
-type Reason = Literal["claimed", "overlap", "late"]
+# A `type` statement would hide the values from `typing.get_args`.
+Reason = Literal["claimed", "overlap", "late"]
 
 EPOCH = datetime.fromtimestamp(0, UTC)
 MILLISECOND = timedelta(milliseconds=1)
