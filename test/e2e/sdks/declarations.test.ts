@@ -2,6 +2,7 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { expect } from 'chai';
 import { awaitAll, eventually, PATIENCE_MS, within } from '#support/deadline.js';
 import { Deployment } from '#support/deployment.js';
@@ -62,8 +63,9 @@ describe('every SDK declares the schedule of a job with records:', () => {
     own(second).treat('up', { kind: 'hold' });
     const worker = new Worker(sdk, [first, endpoint], { command: 'steps' });
     const name = `${sdk}-${jobCount++}`;
-    // A JVM's first connection can take longer than the period, and the first tick would be reported as missed.
-    if (sdk === 'java') await worker.does({ step: 'lock', name: `warm-up/${name}` }, 'ok');
+    // A first tick without its whole period could be reported as missed. So connect first, and start as a second begins.
+    await worker.does({ step: 'lock', name: `warm-up/${name}` }, 'ok');
+    await sleep(1_010 - (Date.now() % 1_000));
     worker.send({ step: 'schedule', name, every: 1, ...CATCH_UP });
     let latestMs = (await worker.next('held', name)).at;
     return {

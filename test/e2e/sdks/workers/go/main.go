@@ -252,7 +252,11 @@ func take(client *holdfast.Client, lease *holdfast.Lease, s step) {
 }
 
 func lockStep(client *holdfast.Client, lease *holdfast.Lease, s step) (event, error) {
-	return nil, client.Do(lease.Context(), holdfast.Exclusive(s.Name), (*holdfast.Lease).Err)
+	ctx := context.Background()
+	if lease != nil {
+		ctx = lease.Context()
+	}
+	return nil, client.Do(ctx, holdfast.Exclusive(s.Name), (*holdfast.Lease).Err)
 }
 
 func releaseStep(_ *holdfast.Client, lease *holdfast.Lease, _ step) (event, error) {
