@@ -39,8 +39,10 @@ export class CertificateAuthority {
   readonly file = this.path('ca.pem');
   readonly pem: string;
 
-  constructor(name = 'test authority') {
-    this.#openssl('req', '-x509', ...KEY, '-days', '2', '-subj', `/CN=${name}`, '-keyout', 'ca.key', '-out', 'ca.pem');
+  /** `flags` are further arguments for `openssl req`. */
+  constructor(name = 'test authority', ...flags: readonly string[]) {
+    const files = ['-keyout', 'ca.key', '-out', 'ca.pem'];
+    this.#openssl('req', '-x509', ...KEY, '-days', '2', '-subj', `/CN=${name}`, ...files, ...flags);
     this.pem = readFileSync(this.file, 'utf8');
   }
 

@@ -134,7 +134,8 @@ describe('scripts/releases/publish, in a network that has only loopback', functi
     cpSync(DIST, join(checkout, 'build/release'), { recursive: true });
     symlinkSync(join(ROOT, 'build/release-tools'), join(checkout, 'build/release-tools'));
 
-    authority = new CertificateAuthority();
+    // twine refuses an authority without this extension.
+    authority = new CertificateAuthority('test authority', '-addext', 'keyUsage=critical,keyCertSign');
     const { cert, key } = authority.issue('registries');
     writeFileSync(join(folder, 'refuse'), '');
     const main = [import.meta.resolve('tsx'), join(import.meta.dirname, 'support/registries-main.ts'), cert, key];
