@@ -199,7 +199,7 @@ begin
   return exists (select 1 from pg_stat_replication r
     where current_setting('synchronous_standby_names') = ''
       and r.application_name !~ '^(pg_receivewal|pg_basebackup|barman)'
-      and not exists (select from pg_replication_slots s where s.active_pid = r.pid and s.slot_type = 'logical'));
+      and not exists (select from pg_stat_get_activity(r.pid) a where a.datid is not null));
 exception when others then
   return false;
 end

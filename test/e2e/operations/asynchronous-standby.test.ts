@@ -20,12 +20,13 @@ describe('holdfast doctor beside an asynchronous standby', () => {
       deployment.own({ stop: () => admin.end() });
       // An ordinary role sees few columns of the monitoring views.
       await admin.query('create role app login; grant create on database postgres to app');
-      const backup = new pg.Client(
-        `postgres://postgres@127.0.0.1:${primary.port}/postgres?replication=database&application_name=pg_receivewal`,
-      );
-      await backup.connect();
-      deployment.own({ stop: () => backup.end() });
-      expect((await admin.query('select from pg_stat_replication')).rowCount).to.equal(1);
+      // Neither is a standby: a backup tool, and a logical subscriber that has no slot yet.
+      for (const sender of ['true&application_name=pg_receivewal', 'database']) {
+        const client = new pg.Client(`postgres://postgres@127.0.0.1:${primary.port}/postgres?replication=${sender}`);
+        await client.connect();
+        deployment.own({ stop: () => client.end() });
+      }
+      expect((await admin.query('select from pg_stat_replication')).rowCount).to.equal(2);
       const flag = store === 'postgres' ? '--postgres-url' : '--intents-url';
       const server = await deployment.addServer({ args: [flag, `postgres://app@127.0.0.1:${primary.port}/postgres`] });
       const doctor = async (): Promise<string> => {

@@ -4,12 +4,13 @@ import { type DatabaseRequirements, UnusableDatabaseError } from './connection/r
 
 /**
  * Returns a row if the database has standbys, and commits wait for none. Subscribers and backups are no standbys.
+ * Only a subscriber's sender is connected to a database, and it is so before it has a slot.
  * `holdfast.has_asynchronous_standby` has the same query, but is missing when the schema is about to be installed.
  */
 export const ONLY_ASYNCHRONOUS_STANDBYS = `select 1 from pg_stat_replication r
   where current_setting('synchronous_standby_names') = ''
     and r.application_name !~ '^(pg_receivewal|pg_basebackup|barman)'
-    and not exists (select from pg_replication_slots s where s.active_pid = r.pid and s.slot_type = 'logical')`;
+    and not exists (select from pg_stat_get_activity(r.pid) a where a.datid is not null)`;
 
 const RISK = 'has only asynchronous standbys, so a failover can lose idempotency records and repeat payments';
 
