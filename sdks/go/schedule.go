@@ -130,7 +130,7 @@ func (s *schedule) loop(ctx context.Context) error {
 		if s.hasStarted && at.After(handled) {
 			if handled.IsZero() {
 				// A tick from before the start is never reviewed.
-				watching.Go(func() { ; s.skipped.watch(ctx, next) })
+				watching.Go(func() { s.skipped.watch(ctx, next) })
 				if s.CatchUp != nil {
 					go s.keepDeclared(ctx, s.template.name, s.Job, sleep)
 				}
