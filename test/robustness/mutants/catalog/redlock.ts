@@ -615,4 +615,16 @@ export const REDLOCK_MUTANTS: readonly Mutant[] = [
     ],
     test: 'does not bootstrap if a node stops answering during the proposal',
   },
+  {
+    id: 'shortest-node-deadline',
+    title: 'a lease that is about to end makes no healthy node count as stuck',
+    edits: [
+      {
+        file: 'server/src/store/redlock/coordinator/calls/dispatcher.ts',
+        original: 'Math.max(ttlMs / 10, LOWEST_CAP_MS)',
+        replacement: 'ttlMs / 10',
+      },
+    ],
+    test: 'grants other locks during its extension (L2)',
+  },
 ];

@@ -11,7 +11,7 @@ export interface RedlockSettings {
   readonly ballotMs: number;
   /** The TTL of the key that identifies a node's data. Polls renew it, so an early expiry indicates a clock jump. */
   readonly stampTtlMs: number;
-  /** How long to wait for a vote. A batch waits at most a tenth of its shortest TTL. */
+  /** How long to wait for a vote. A short TTL in a batch lowers this for the whole batch. */
   readonly nodeDeadlineMs: number;
   /** The longest TTL of this server, or of another library that shares its keys. */
   readonly maxTtlMs: number;

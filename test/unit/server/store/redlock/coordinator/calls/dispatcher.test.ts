@@ -9,6 +9,7 @@ import {
   releaseEntry,
   resource,
 } from '#support/stores/store-entries.js';
+import type { ExtendEntry } from '../../../../../../../server/src/core/ports/index.js';
 import type {
   BatchOperation,
   RedisNode,
@@ -60,6 +61,33 @@ describe('the dispatcher', () => {
     for (const redis of nodes) redis.pause();
     await rig.pass(rig.settings.nodeDeadlineMs);
     expect(await rig.during(server.on.extend('a', 'h', 1n, 1_000), rig.settings.nodeDeadlineMs)).to.equal('unknown');
+  });
+
+  describe('with a lease that has only milliseconds of its maximum hold left', () => {
+    let ending: ExtendEntry;
+    let other: ExtendEntry;
+
+    beforeEach(async () => {
+      ending = { ...extendEntry('a', 'h', await rig.during(server.on.granted('a', grantee('h')))), ttlMs: 30 };
+      other = { ...extendEntry('b', 'g', await rig.during(server.on.granted('b', grantee('g')))), ttlMs: 30_000 };
+      for (const node of server.nodes) node.replyMs = () => 10;
+    });
+
+    it('extends the other leases of its batch', async () => {
+      const answers: string[] = [];
+      server.coordinator.extend([ending, other], (_, answer) => answers.push(answer));
+      await rig.pass(20);
+      expect(answers).to.deep.equal(['renewed', 'renewed']);
+    });
+
+    it('grants other locks during its extension (L2)', async () => {
+      const answers: string[] = [];
+      server.coordinator.extend([ending], () => undefined);
+      await rig.pass(5);
+      server.coordinator.acquire([acquireEntry('c', grantee('f'))], (_, { kind }) => answers.push(kind));
+      await rig.pass(20);
+      expect(answers).to.deep.equal(['granted']);
+    });
   });
 
   it('sends extensions before a backlog of resumes and new requests, even when that is over the limit', async () => {
