@@ -3,15 +3,18 @@ import { mkdirSync, readdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { expect } from 'chai';
+import { blocksOf, pageText } from '#support/markdown-blocks.js';
 import { ROOT } from '#support/project-root.js';
 import { artifact, suiteFolder } from './support/dist.js';
 
 const MANAGERS = {
   npm: ['npm', 'install'],
   'npm 12': ['npx', '--yes', 'npm@12.2.3', 'install', '--allow-git=all'],
-  pnpm: ['npx', '--yes', 'pnpm@10.20.0', 'add'],
+  pnpm: ['npx', '--yes', 'pnpm@12.31.0', 'add'],
   yarn: ['npx', '--yes', 'yarn@1.22.22', 'add'],
 };
+const PAGE = 'docs/reference/platforms.md';
+const PNPM_SETTINGS = blocksOf(PAGE, pageText(PAGE)).find(({ language }) => language === 'yaml')?.text ?? '';
 
 /** Uses every package, the console and reflection's descriptors. */
 const PROGRAM = `
@@ -44,9 +47,8 @@ describe(`installing outside the checkout, on Node.js ${process.versions.node}`,
   const newProject = (): string => {
     const project = join(folder, `project-${readdirSync(folder).length}`);
     mkdirSync(project);
-    // pnpm builds a git dependency only with permission.
-    const manifest = { private: true, pnpm: { onlyBuiltDependencies: ['holdfast'] } };
-    writeFileSync(join(project, 'package.json'), JSON.stringify(manifest));
+    writeFileSync(join(project, 'package.json'), '{ "private": true }');
+    writeFileSync(join(project, 'pnpm-workspace.yaml'), PNPM_SETTINGS.replace('/path/to/checkout', `${project}.git`));
     // Looking for one of our packages in a registry fails, because nothing listens on this port.
     writeFileSync(join(project, '.npmrc'), '@holdfast:registry=http://127.0.0.1:1/\nfetch-retries=0\n');
     return project;

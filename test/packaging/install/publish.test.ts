@@ -116,7 +116,7 @@ describe('scripts/releases/publish, in a network that has only loopback', functi
     path = `${await runIn(ROOT, 'scripts/tools/go-toolchain')}:${path}`;
     goCache = await runIn(ROOT, 'env', `PATH=${path}`, 'go', 'env', 'GOCACHE');
     writeFileSync(join(folder, 'package.json'), '{}');
-    await runIn(folder, 'npm', 'install', '--ignore-scripts', '--no-audit', 'verdaccio@6.1.6');
+    await runIn(folder, 'npm', 'install', '--ignore-scripts', '--no-audit', 'verdaccio@6.10.4');
     await runIn(folder, 'python3', '-m', 'venv', 'venv');
     await runIn(folder, 'venv/bin/pip', 'install', 'pypiserver==2.4.3');
 
