@@ -38,7 +38,7 @@ describe('simulation: a failure', () => {
   });
 
   it('reports the replay command, the violation and the history of the affected resource', async () => {
-    const report = await reportOf(outcome, (play) => broken(seed, play), SHRINK_BUDGET);
+    const report = await reportOf(outcome, (play) => broken(seed, play), { budget: SHRINK_BUDGET });
     const [first, ...rest] = report.split('\n');
     expect(first).to.match(new RegExp(`^SEED=${seed} COMMIT=${commit().replace('+', '\\+')} .*make sim SEED=${seed}$`));
     expect(rest).to.include(outcome.violations[0]);

@@ -59,16 +59,24 @@ export function commit(): string {
   return git('status', '--porcelain', '--untracked-files=no') === '' ? head : `${head}+changes`;
 }
 
-/** Formats a failed seed: the replay command, the violations and the shrunk history. */
-export async function reportOf(outcome: Outcome, rerun: Rerun, budget?: ShrinkBudget): Promise<string> {
+/**
+ * Formats a failed seed: the replay command, the violations and the shrunk history. A test with a scenario of its own
+ * names its `file`, because `make sim` would play another run for that seed.
+ */
+export async function reportOf(
+  outcome: Outcome,
+  rerun: Rerun,
+  { budget, file }: { readonly budget?: ShrinkBudget; readonly file?: string } = {},
+): Promise<string> {
   const shortest = await shrink(outcome, rerun, budget);
   const { seed, system, profile } = outcome;
+  const command = file ? `FIRST_SEED=${seed} make test TESTS=${file}` : `make sim SEED=${seed}`;
   const replayed = await rerun({ isReplay: true, faults: new Set(shortest.injected.map(({ number }) => number)) });
   // Verbose tracing does not change the run.
   const shown = replayed.violations.length > 0 ? replayed : shortest;
   const faults = shown.injected.map(({ number, atMs, name }) => `${name} #${number} at ${atMs.toFixed(0)} ms`);
   return [
-    `SEED=${seed} COMMIT=${commit()} (${system}, ${profile}); replay with: make sim SEED=${seed}`,
+    `SEED=${seed} COMMIT=${commit()} (${system}, ${profile}); replay with: ${command}`,
     ...outcome.violations,
     `with ${shown.injected.length} of ${outcome.injected.length} faults: ${faults.join(', ')}`,
     ...shown.violations,

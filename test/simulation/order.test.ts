@@ -24,7 +24,8 @@ describe('simulation', function () {
     it(`serves waiters in order across servers once messages are prompt, on ${name} (L2)`, async () => {
       for (let seed = FIRST_SEED; seed < FIRST_SEED + SEEDS; seed += 1) {
         const outcome = await simulate(seed);
-        if (outcome.violations.length > 0) throw new Error(await reportOf(outcome, (play) => simulate(seed, play)));
+        if (outcome.violations.length > 0)
+          throw new Error(await reportOf(outcome, (play) => simulate(seed, play), { file: import.meta.filename }));
         expect(outcome.grants).to.be.above(100);
       }
     });

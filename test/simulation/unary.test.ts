@@ -34,7 +34,8 @@ describe('simulation: duplicated, delayed and abandoned unary calls for every ki
     it(`keep every guarantee, and never revive a released key, on ${name}`, async () => {
       for (let seed = FIRST_SEED; seed < FIRST_SEED + SEEDS; seed += 1) {
         const outcome = await simulate(seed);
-        if (outcome.violations.length > 0) throw new Error(await reportOf(outcome, (play) => simulate(seed, play)));
+        if (outcome.violations.length > 0)
+          throw new Error(await reportOf(outcome, (play) => simulate(seed, play), { file: import.meta.filename }));
         expect(outcome.grants).to.be.above(100);
       }
     });

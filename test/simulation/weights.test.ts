@@ -38,7 +38,8 @@ describe('simulation: weighted permits', function () {
       let grants = 0;
       for (let seed = FIRST_SEED; seed < FIRST_SEED + SEEDS; seed += 1) {
         const outcome = await simulate(seed);
-        if (outcome.violations.length > 0) throw new Error(await reportOf(outcome, (play) => simulate(seed, play)));
+        if (outcome.violations.length > 0)
+          throw new Error(await reportOf(outcome, (play) => simulate(seed, play), { file: import.meta.filename }));
         grants += outcome.grants;
       }
       expect(grants).to.be.above(100 * SEEDS);
