@@ -70,7 +70,7 @@ export class LockCaller {
     private readonly base: CallerWorkload,
     /** Whether the store still holds the lease with this token. */
     private readonly stands: (resource: string, token: bigint) => boolean,
-    private readonly polling: Pick<PollingChecker, 'expectsCaller'>,
+    private readonly polling: Pick<PollingChecker, 'acquires' | 'expectsCaller'>,
   ) {
     void this.#live();
   }
@@ -240,7 +240,9 @@ export class LockCaller {
       const wasReleased = this.#released.has(lock);
       this.#note(server, `is asked by ${name} to ${what} ${lock.id}`);
       if (core === undefined) return undefined;
+      const answered = this.polling.acquires(server.process.name, what === 'Acquire' ? lock.resources : []);
       return ask(core).then((outcome) => {
+        answered();
         const said = 'failure' in outcome ? outcome.failure.reason : 'token' in outcome ? outcome.token : 'ASK_AGAIN';
         this.#note(server, `answers ${name} to ${what} ${lock.id}: ${said}`);
         if (said === 'ASK_AGAIN') this.polling.expectsCaller(server.process.name, lock.resources);

@@ -26,6 +26,8 @@ interface Known {
   refusedUntilMs: number;
   /** Until when the server may keep the resource for a unary caller. */
   keptUntilMs: number;
+  /** The open `Acquire` calls of unary callers that want this resource together with others. */
+  multiResourceCalls: number;
   /** Resources that have had readers are not checked. */
   isShared: boolean;
   /** Since when the waiters that other servers have announced have waited, and until when that counts. */
@@ -102,6 +104,16 @@ export class PollingChecker {
     for (const resource of resources) this.#known(life, resource).keptUntilMs = this.ports.nowMs() + EXPECTED_MS;
   }
 
+  /** Records a unary `Acquire`, which may reserve its resources if it has several. Call the result at its answer. */
+  acquires(server: string, resources: readonly ResourceKey[]): () => void {
+    const life = this.#lives.get(server);
+    const wanted = life !== undefined && resources.length > 1 ? resources.map((key) => this.#known(life, key)) : [];
+    for (const known of wanted) known.multiResourceCalls += 1;
+    return () => {
+      for (const known of wanted) known.multiResourceCalls -= 1;
+    };
+  }
+
   /** Lists the resources that have an exclusive waiter at a server. */
   waitedFor(server: WatchedServer): ReturnType<QueueObserver['waitedFor']> {
     return this.queues.waitedFor(server);
@@ -128,9 +140,12 @@ export class PollingChecker {
     for (const { resource, sinceMs } of this.queues.waitedFor(server)) {
       // Multi-resource requests are bypassed and get reservations instead (L2).
       if (resource.includes('+')) continue;
-      const known = this.#known(life, resourceKey('default', resource));
+      const key = resourceKey('default', resource);
+      const known = this.#known(life, key);
+      const callerMayReserve = this.#lives.values().some((each) => each.known.get(key)?.multiResourceCalls);
       // A reason found by polling may last until just before the next poll.
-      if (this.queues.mayBeReservedElsewhere(server, resource)) this.#hasReason(known, RESERVED_MS + slackMs);
+      if (callerMayReserve || this.queues.mayBeReservedElsewhere(server, resource))
+        this.#hasReason(known, RESERVED_MS + slackMs);
       else if (known.isShared || this.queues.mayBeReserved(server, resource)) this.#hasReason(known, slackMs);
       else if (known.calls > 0) this.#hasReason(known);
       else if (this.#isHeld(server, life, known)) this.#hasReason(known, slackMs);
@@ -175,6 +190,7 @@ export class PollingChecker {
       announced: [],
       refusedUntilMs: 0,
       keptUntilMs: 0,
+      multiResourceCalls: 0,
       isShared: false,
       reasonMs: this.ports.nowMs(),
       holder: undefined,

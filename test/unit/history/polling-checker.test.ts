@@ -47,6 +47,7 @@ class AskedByHand {
       violated: (guarantee) => void this.violations.push(guarantee),
     });
     this.#asked = this.#watch.begins('s', this.#store);
+    this.#watch.begins('other', this.#store);
   }
 
   async passes(ms: number): Promise<void> {
@@ -62,6 +63,14 @@ class AskedByHand {
       answered,
     );
     await this.#clock.settle();
+  }
+
+  /** Opens a unary `Acquire` at another server. The result answers it. */
+  isAcquiredElsewhere(...names: string[]): () => void {
+    return this.#watch.acquires(
+      'other',
+      names.map((name) => resourceKey('default', name)),
+    );
   }
 
   async isReleased(): Promise<void> {
@@ -141,6 +150,17 @@ describe('store polling checker (L1)', () => {
     expect(server.violations).to.deep.equal([]);
     server.mayBeReserved = false;
     await server.passes(350);
+    expect(server.violations).to.deep.equal(['L1']);
+  });
+
+  it('allows a pause only while a unary caller waits for the resource together with another', async () => {
+    const server = new AskedByHand(true);
+    const answered = server.isAcquiredElsewhere('r', 'q');
+    await server.passes(1_000);
+    expect(server.violations).to.deep.equal([]);
+    answered();
+    server.isAcquiredElsewhere('r');
+    await server.passes(650);
     expect(server.violations).to.deep.equal(['L1']);
   });
 
