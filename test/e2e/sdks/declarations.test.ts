@@ -160,7 +160,7 @@ describe('every SDK declares the schedule of a job with records:', () => {
   });
 
   for (const [fault, answer] of Object.entries(FAULTS)) {
-    it(`declarations that ${fault} leave the ticks, the connections, the log and the exit alone`, async () => {
+    it(`declarations that ${fault} leave the ticks, the connections, the log and the exit alone (timed)`, async () => {
       const server = own(await startServer({ args: HTTP }));
       await withEachSdk(async (sdk) => {
         const proxy = own(await startMethodProxy(server, 'DeclareJob', answer));
@@ -176,7 +176,7 @@ describe('every SDK declares the schedule of a job with records:', () => {
     });
   }
 
-  it('jobs run while PostgreSQL stores their declarations slowly, or not at all', async () => {
+  it('jobs run while PostgreSQL stores their declarations slowly, or not at all (timed)', async () => {
     const deployment = own(new Deployment({ store: 'postgres', postgres: { durable: true }, args: HTTP }));
     const server = await (await deployment.start()).addServer({ program: CURRENT_SERVER });
     const sql = await deployment.postgres.client();
