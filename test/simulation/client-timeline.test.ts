@@ -413,20 +413,24 @@ describe('a process that works in blocking steps', () => {
     }
   });
 
-  it('keeps a lock handle with such steps, even if a call takes a further turn to connect', async () => {
-    for (const stepMs of [500, 1_300, 1_900, 2_400]) {
-      for (const startMs of moments(12, 3_700)) {
-        const replicas = new Replicas(1);
-        const [handle] = await replicas.handles(1, 12_000);
-        await replicas.clock.advance(startMs);
-        for (let workedMs = 0; workedMs < 36_000; workedMs += stepMs) {
-          replicas.answerMs = workedMs % (7 * stepMs) === 0 ? stepMs + 1 : 1;
-          await step(replicas.clock, stepMs);
+  for (const ttlMs of [1_300, 2_000, 12_000]) {
+    for (const every of [1, 2, 7]) {
+      it(`keeps a lock handle of ${ttlMs} ms with such steps, if 1 in ${every} calls needs a further turn`, async () => {
+        for (const stepMs of [24, 9, 6, 5].map((parts) => Math.floor(ttlMs / parts))) {
+          for (const startMs of moments(12, 0.31 * ttlMs)) {
+            const replicas = new Replicas(1);
+            const [handle] = await replicas.handles(1, ttlMs);
+            await replicas.clock.advance(startMs);
+            for (let turn = 0; turn * stepMs < 3 * ttlMs; turn += 1) {
+              replicas.answerMs = turn % every === 0 ? stepMs + 1 : 1;
+              await step(replicas.clock, stepMs);
+            }
+            expect(handle?.remainingMs(), `steps of ${stepMs} ms from ${startMs} ms`).to.be.above(0);
+          }
         }
-        expect(handle?.remainingMs(), `steps of ${stepMs} ms from ${startMs} ms`).to.be.above(0);
-      }
+      });
     }
-  });
+  }
 
   /** One turn of the event loop: timers and input, then the step, and only then the client's end-of-turn callbacks. */
   async function step(clock: VirtualClock, forMs: number): Promise<void> {

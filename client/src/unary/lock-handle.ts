@@ -20,6 +20,8 @@ export interface HandleHost {
 
 /** Timers stand still while the machine is suspended, so the wall clock is checked this often. */
 const CHECK_INTERVAL_MS = 250;
+/** The same timer detects synchronous steps. With a short TTL it must run more often, or a step could fit between. */
+const CHECKS_PER_TTL = 25;
 const REVOKED = 'it was revoked by an operator';
 
 /**
@@ -358,19 +360,22 @@ export class LockHandle implements AsyncDisposable {
     const leftMs = this.remainingMs();
     if (leftMs === 0) return;
     const { runtime } = this.#host;
-    const delayMs = Math.min(leftMs, CHECK_INTERVAL_MS);
+    const delayMs = Math.min(leftMs, CHECK_INTERVAL_MS, this.#longestMs / CHECKS_PER_TTL);
     if (this.#stalls !== undefined) this.#stalls.dueMs = runtime.nowMs() + delayMs;
     this.#timer = runtime.after(delayMs, () => this.#watchDeadline());
   }
 
   async #keepAlive(done: AbortSignal, stalls: Stalls): Promise<void> {
     const { runtime } = this.#host;
-    for (let startMs = runtime.nowMs(); this.remainingMs() > 0;) {
+    for (let startMs = runtime.nowMs(), sentMs = startMs; this.remainingMs() > 0;) {
       // In a process that works in synchronous steps, both the timer and the answer will be late, so extend sooner.
       const isBusy = stalls.longestMs(startMs, this.#validMs) > 0;
       startMs = runtime.nowMs();
-      await runtime.sleep(isBusy ? MIN_CALL_MS : extensionDelayMs(this.remainingMs()), done);
+      const delayMs = isBusy ? sentMs + MIN_CALL_MS - startMs : extensionDelayMs(this.remainingMs());
+      // Even the shortest timer would cost a whole step.
+      if (delayMs > 0) await runtime.sleep(delayMs, done);
       if (done.aborted) return;
+      sentMs = runtime.nowMs();
       // A failed extension is repeated until the validity ends, which aborts the signal.
       await this.extend().catch(() => undefined);
     }
