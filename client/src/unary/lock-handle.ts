@@ -245,6 +245,8 @@ export class LockHandle implements AsyncDisposable {
     if (this.#end !== undefined) return void (await replacement.release());
     this.#state = replacement.#state;
     this.#deadline = replacement.#deadline;
+    this.#validMs = replacement.#validMs;
+    this.#longestMs = replacement.#longestMs;
     this.#revokeRequested = replacement.#revokeRequested;
     this.#isSuperseded = false;
     this.#isReacquired = true;

@@ -220,6 +220,22 @@ describe('the retries of lock handles', () => {
     expect(lock.remainingMs()).to.be.above(0);
   });
 
+  it('give a reacquired lock the sequencer and the few timers of a new one', async () => {
+    const host = hostOf([() => new HoldfastError('LEASE_LOST', 'it has ended', false)]);
+    const first = await acquireLock(host, 'a');
+    const { sequencer } = first;
+    const lock = restoreLock(host, first.handOff(), { reacquire: true });
+    await lock.extend();
+    expect(lock).to.include({ reacquired: true, sequencer });
+    const delaysMs: number[] = [];
+    runtime.after = (delayMs) => {
+      delaysMs.push(delayMs);
+      return { cancel: () => undefined };
+    };
+    expect(lock.signal.aborted).to.equal(false);
+    expect(Math.min(...delaysMs)).to.be.within(100, 250);
+  });
+
   it('repeat an acquisition after the delay that a full server asks for', async () => {
     const times: number[] = [];
     const host = hostOf([() => 5], async () => {
