@@ -158,21 +158,27 @@ threading.Thread(target=client.lock("exit/acquired").acquire, daemon=True).start
     def test_exit_drops_the_request_of_a_daemon_thread_that_was_not_sent_yet(self):
         program = """
 holdfast._background.EXIT_WAIT = 30
-client.lock(f"exit/earlier/{server}").acquire()
-loop = client._background()._loop
-# The client's thread is behind, and continues only when the exit has begun to wait for the release.
+earlier = client.lock(f"exit/earlier/{server}").acquire()
+posted, acquire = threading.Event(), holdfast._background.Background.acquire
+# The client's thread falls behind, and continues only when the exit has begun.
 def fall_behind():
-    while not all(state.ended.done() for state in client._background()._leases): time.sleep(0.01)
-loop.call_soon(fall_behind)
+    while earlier.remaining: time.sleep(0.01)
+def acquire_late(background, *args):
+    background._loop.call_soon(fall_behind)
+    acquire(background, *args)
+    posted.set()
+holdfast._background.Background.acquire = acquire_late
 # The process ends before the daemon thread could react to a grant.
 holdfast.Lock._add = lambda *_: time.sleep(600)
-posted, acquire = threading.Event(), holdfast._background.Background.acquire
-holdfast._background.Background.acquire = lambda *args: (acquire(*args), posted.set())
-threading.Thread(target=client.lock(f"exit/unsent/{server}").acquire, daemon=True).start()
+threading.Thread(target=lambda: WORK, daemon=True).start()
 posted.wait()
 """
-        self.assertEqual(run(CLIENT + program), "")
-        self.assertEqual(self.other.holders(f"exit/unsent/{SERVER}"), [])
+        # A later handler gives the daemon thread time to print a traceback.
+        prelude = "import atexit, time\natexit.register(time.sleep, 0.5)\n" + CLIENT
+        name = f"exit/unsent/{SERVER}"
+        for work in (f"client.lock({name!r}).acquire()", f"client.run_partitions({name!r}, 1, print)"):
+            self.assertEqual(run(prelude + program.replace("WORK", work)), "")
+        self.assertEqual(self.other.holders(name), [])
 
     def test_exit_releases_the_lease_of_a_daemon_thread_only_if_it_stops(self):
         program = """
