@@ -63,9 +63,14 @@ async function open(): Promise<IntentsUnderTest & { readonly directory: string }
   const onFailure = (error: Error): never => {
     throw error;
   };
+  let maySweep = false;
+  const intentClock = {
+    ...clock,
+    after: (ms: number, sweep: () => void) => clock.after(ms, () => maySweep && sweep()),
+  };
   const start = async () => {
     const opened = await openDataDirectory({ directory, clock, clockRateDrift: 0.01, clockMarginMs: 5, onFailure });
-    const intents = new EmbeddedIntents({ log: opened.intentLog, clock, keepMs: KEEP_MS, onFailure });
+    const intents = new EmbeddedIntents({ log: opened.intentLog, clock: intentClock, keepMs: KEEP_MS, onFailure });
     return { ...opened, intents };
   };
   let opened = await start();
@@ -87,6 +92,7 @@ async function open(): Promise<IntentsUnderTest & { readonly directory: string }
     },
     restart,
     swept: async () => {
+      maySweep = true;
       // The sweep runs shortly after startup.
       await restart();
       await eventually(PATIENCE_MS, 'a sweep', () =>

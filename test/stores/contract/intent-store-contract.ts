@@ -14,7 +14,7 @@ export interface IntentsUnderTest {
   passTime(ms: number): Promise<void>;
   /** Closes the store cleanly and reopens it. */
   restart(): Promise<void>;
-  /** Resolves when the store has deleted its expired intents. */
+  /** Resolves when the store has deleted its expired intents. It deletes none before the first call. */
   swept(): Promise<void>;
   cleanUp(): Promise<void>;
 }

@@ -97,6 +97,8 @@ describe('intents in a real PostgreSQL', () => {
   });
 
   describeIntentStore('postgres', async (): Promise<IntentsUnderTest> => {
+    const allowSweeps = () => database.client.query('grant execute on function holdfast.forget_intents to public');
+    await database.client.query('revoke execute on function holdfast.forget_intents from public');
     let store = start();
     const restart = async (): Promise<void> => {
       await store.close();
@@ -112,6 +114,7 @@ describe('intents in a real PostgreSQL', () => {
       },
       restart,
       swept: async () => {
+        await allowSweeps();
         // The sweep runs shortly after the first request.
         await restart();
         await store.find({ namespace: 'default', key: 'any' });
@@ -121,6 +124,7 @@ describe('intents in a real PostgreSQL', () => {
       },
       cleanUp: async () => {
         await store.close();
+        await allowSweeps();
         await database.client.query('delete from holdfast.intents');
       },
     };
