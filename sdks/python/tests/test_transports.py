@@ -240,7 +240,11 @@ class Http(unittest.TestCase):
         )
 
     def hold(self, client, names):
-        return [client.lock(name).acquire() for name in names]
+        """Acquires locks, and waits until their extensions are planned. An earlier shift of the clocks delays those."""
+        leases, planned = [client.lock(name).acquire() for name in names], threading.Event()
+        client._background()._loop.call_soon(planned.set)
+        self.assertTrue(planned.wait(PATIENCE))
+        return leases
 
     def test_extensions_travel_in_batches_with_an_answer_for_each(self):
         def extend(entry):
@@ -298,7 +302,7 @@ class Http(unittest.TestCase):
             over.wait() if len(self.requests("Extend")) <= 2 else pair.wait()
             return EXTENDED
 
-        lease = self.scripted(Acquire=lambda _: GRANT, Extend=extend).lock("a").acquire()
+        [lease] = self.hold(self.scripted(Acquire=lambda _: GRANT, Extend=extend), ["a"])
         patience = mock.PropertyMock(side_effect=[0.5, 0.5, 6000])
         with mock.patch.object(_keeper.Entry, "patience", patience), clocks(wall=300):
             until(lambda: lease.remaining > 600)
@@ -321,7 +325,7 @@ class Http(unittest.TestCase):
 
         self.enterContext(mock.patch.object(_transport.Transport, "send", without_timeout))
         self.enterContext(mock.patch.object(_overlap, "PER_SECOND", 1 / 100))
-        client.lock("silent").acquire()
+        self.hold(client, ["silent"])
         impatient = property(lambda entry: 6000 if entry.releasing_since else 0.02)
         with mock.patch.object(_keeper.Entry, "patience", impatient), clocks(wall=300):
             settles_at(17)
@@ -335,7 +339,7 @@ class Http(unittest.TestCase):
             time.sleep(0.6 if counts else 1)
             return {"token": "1", "validMs": "600000"}
 
-        lease, counts = self.scripted(Acquire=lambda _: GRANT, Extend=extend).lock("a").acquire(), []
+        [lease], counts = self.hold(self.scripted(Acquire=lambda _: GRANT, Extend=extend), ["a"]), []
         with mock.patch.object(_keeper.Entry, "patience", 0.4):
             for passed in (300, 600):
                 with clocks(wall=passed):
@@ -351,7 +355,7 @@ class Http(unittest.TestCase):
         slow = self.scripted(Acquire=lambda _: GRANT, Extend=lambda _: moved.wait() and EXTENDED)
         frozen = self.scripted(Extend=lambda _: moved.set() or over.wait())
         client = self.enterContext(holdfast.Client([*slow._servers.addresses, *frozen._servers.addresses]))
-        lease = client.lock("a").acquire()
+        [lease] = self.hold(client, ["a"])
         with mock.patch.object(_keeper.Entry, "patience", 1), clocks(wall=300):
             until(lambda: lease.remaining > 600)
             lease.release()
@@ -421,8 +425,10 @@ class Http(unittest.TestCase):
             for index in range(100):
                 pool.submit(client.lock(str(index), wait=6000).acquire)
             until(lambda: len({request["key"] for request in self.requests("Acquire")}) == 100)
-            with client.lock("free") as lease, clocks(wall=300):
+            [lease] = self.hold(client, ["free"])
+            with clocks(wall=300):
                 until(lambda: lease.remaining > 600)
+                lease.release()
             waiting = Counter("wait_ms" in request for request in self.requests("Acquire"))
             self.assertEqual(waiting[True], 64)
 
