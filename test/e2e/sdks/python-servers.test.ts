@@ -1,4 +1,4 @@
-import { copyFileSync, existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { copyFileSync, existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type Client, connect } from '@holdfast/client';
@@ -6,6 +6,7 @@ import { expect } from 'chai';
 import { CertificateAuthority } from '#support/certificate-authority.js';
 import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { ROOT } from '#support/project-root.js';
+import { type RedisServer, startRedis } from '#support/redis-server.js';
 import { PythonProgram } from '#support/sdks/python-program.js';
 import { turnsIn } from '#support/sdks/turns.js';
 import { type ServerProcess, startServer } from '#support/server-process.js';
@@ -15,12 +16,14 @@ describe('the Python SDK with an HTTP address', () => {
   let server: ServerProcess;
   let client: Client;
   let folder: string;
+  // With a broker that has no event loop, such as files, Celery kills its recycled children at shutdown and can hang.
+  let broker: RedisServer;
 
   /** Runs a command in a directory that has the application. */
   const start = (command: string, ...args: readonly string[]): PythonProgram =>
     new PythonProgram([...command.split(' '), ...args], {
       cwd: folder,
-      env: { ...process.env, HOME: folder, HOLDFAST_URL: server.httpUrl },
+      env: { ...process.env, HOME: folder, HOLDFAST_URL: server.httpUrl, BROKER_URL: broker.url },
     });
 
   async function gunicorn(flags: string) {
@@ -34,12 +37,12 @@ describe('the Python SDK with an HTTP address', () => {
   before(async () => {
     server = await startServer({ args: ['--http-listen', '127.0.0.1:0'] });
     client = await connect(server.address);
+    broker = await startRedis();
   });
   beforeEach(() => {
     folder = mkdtempSync(join(tmpdir(), 'holdfast-shop-'));
     // Django needs this with --preload. The worker then inherits the client's greenlets.
     writeFileSync(join(folder, 'patch.py'), 'import gevent.monkey\ngevent.monkey.patch_all()\n');
-    mkdirSync(join(folder, 'queue'));
     copyFileSync(join(ROOT, 'test/e2e/sdks/apps/shop.py'), join(folder, 'shop.py'));
   });
   afterEach(async () => {
@@ -49,6 +52,7 @@ describe('the Python SDK with an HTTP address', () => {
   after(async () => {
     await client.close();
     await server.stop();
+    await broker.stop();
   });
 
   it('works in the recycled workers of a preloaded gunicorn', async () => {

@@ -56,6 +56,5 @@ django.conf.settings.configure(
 )
 site = django.core.wsgi.get_wsgi_application()
 
-queue = celery.Celery(broker="filesystem://")
-queue.conf.broker_transport_options = {"data_folder_in": "queue", "data_folder_out": "queue", "polling_interval": 0.05}
+queue = celery.Celery(broker=os.environ["BROKER_URL"])
 job = queue.task(take_turn)
