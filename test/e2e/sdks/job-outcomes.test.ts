@@ -51,7 +51,8 @@ function answerOf(language: Language, [ending, , , answer]: Row): Outcome | unde
   return ANSWERS[answer];
 }
 
-describe('every SDK follows the table of outcomes:', function () {
+// A client that gets no answer for a few seconds at the end of a window reports an outage in place of an overlap.
+describe('every SDK follows the table of outcomes (timed):', function () {
   this.timeout(3 * PATIENCE_MS);
   const deployment = new JobDeployment('postgres');
   const paused = new Deployment({ store: 'postgres', servers: 1, args: ['--http-listen', '127.0.0.1:0'] });
@@ -75,6 +76,8 @@ describe('every SDK follows the table of outcomes:', function () {
     readonly worker: Worker;
     server: Endpoint = deployment.server();
     step: Omit<RunStep, 'server'>;
+    /** The error of the latest answer. */
+    message: string | undefined;
 
     constructor(language: Language, retries: boolean) {
       this.worker = workers.get(language) as Worker;
@@ -122,7 +125,10 @@ describe('every SDK follows the table of outcomes:', function () {
       await eventually(PATIENCE_MS, `the end of ${this.name}`, async () =>
         hasAnswer() || (await this.#state()) === 'done' ? true : await sleep(250, undefined),
       );
-      return hasAnswer() ? (await this.worker.next('done', this.name)).outcome : 'ran';
+      if (!hasAnswer()) return 'ran';
+      const { outcome, message } = await this.worker.next('done', this.name);
+      this.message = message;
+      return outcome;
     }
 
     get hasRunAgain(): boolean {
@@ -201,7 +207,7 @@ describe('every SDK follows the table of outcomes:', function () {
 
     const expected =
       retries && retry === 'in the same call' ? ['ran', 'done', true] : [answerOf(language, row), record, false];
-    expect([await job.answer(), await job.record(), job.hasRunAgain]).to.deep.equal(expected);
+    expect([await job.answer(), await job.record(), job.hasRunAgain], job.message).to.deep.equal(expected);
     if (retry === 'in another client' && meanwhile.includes('maximum hold')) {
       job.call();
       expect(await job.answer(), 'a further call').to.equal('unknown');
