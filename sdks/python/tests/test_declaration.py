@@ -7,7 +7,7 @@ from unittest import mock
 import holdfast
 from holdfast._jobs import declaration as _declaration
 from holdfast._runtime.loop import sleep, wait
-from support import SERVER, until
+from support import PATIENCE, SERVER, until
 
 CATCH_UP = holdfast.CatchUp(within=3600, since=datetime.fromtimestamp(1, UTC))
 
@@ -15,7 +15,9 @@ CATCH_UP = holdfast.CatchUp(within=3600, since=datetime.fromtimestamp(1, UTC))
 class Declaration(unittest.TestCase):
     def schedule(self, count):
         pool = self.enterContext(ThreadPoolExecutor(count))
-        client = self.enterContext(holdfast.Client(SERVER))
+        client = holdfast.Client(SERVER)
+        # Each job catches up at its start. Without a grace period, the close could cut that run short.
+        self.addCleanup(client.close, PATIENCE)
         for _ in range(count):
             pool.submit(client.schedule, str(uuid.uuid4()), mock.Mock(), every=3600, catch_up=CATCH_UP)
 
