@@ -15,8 +15,10 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"holdfast/internal/driver"
 	"holdfast/internal/unary"
 )
 
@@ -33,9 +35,36 @@ type fixture struct {
 	released        chan string
 }
 
+// inVirtualTime runs a test that a slow machine could otherwise fail. Time passes only while all goroutines wait, so
+// the test must not use sockets.
+func inVirtualTime(t *testing.T, test func(*testing.T)) {
+	synctest.Test(t, func(t *testing.T) {
+		// Virtual time starts in 2000, and the client's clock counts from the start of the process.
+		time.Sleep(-driver.Now().Monotonic)
+		// The client's goroutines must end before virtual time does.
+		t.Cleanup(func() { time.Sleep(time.Minute) })
+		test(t)
+	})
+}
+
+// start connects the client through sockets.
 func start(t *testing.T, replies map[string]http.HandlerFunc) *fixture {
+	return newFixture(t, replies, func(server *httptest.Server) Config {
+		server.Start()
+		return Config{Servers: []string{server.URL}}
+	})
+}
+
+// startInMemory is start for a test in virtual time.
+func startInMemory(t *testing.T, replies map[string]http.HandlerFunc) *fixture {
+	return newFixture(t, replies, func(server *httptest.Server) Config {
+		return Config{Servers: []string{"http://server"}, Transport: server.Client().Transport}
+	})
+}
+
+func newFixture(t *testing.T, replies map[string]http.HandlerFunc, connect func(*httptest.Server) Config) *fixture {
 	f := &fixture{acquired: make(chan string, 20_000), released: make(chan string, 20_000)}
-	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	server := httptest.NewTestServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		var body struct {
 			unary.LockFields
 			Extensions, Releases []unary.LockFields
@@ -68,10 +97,8 @@ func start(t *testing.T, replies map[string]http.HandlerFunc) *fixture {
 			f.connections.Add(1)
 		}
 	}
-	server.Start()
-	t.Cleanup(server.Close)
 	var err error
-	if f.Client, err = New(Config{Servers: []string{server.URL}}); err != nil {
+	if f.Client, err = New(connect(server)); err != nil {
 		t.Fatal(err)
 	}
 	f.transport.Now = func() instant {

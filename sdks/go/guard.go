@@ -37,7 +37,7 @@ func (exec pgxTx[Tag]) ExecContext(ctx context.Context, query string, args ...an
 var staleMessage = regexp.MustCompile(`fencing token \d+ of .* is stale`)
 
 // guardPatience is how long a guard waits before it logs a warning.
-var guardPatience = 10 * time.Second
+const guardPatience = 10 * time.Second
 
 // waitFactor times the limit is the wait for an earlier transaction. A frozen predecessor can use up its limit twice:
 // in a statement, and in the pause after it.
@@ -185,11 +185,10 @@ func (h guardTerms) pass(ctx context.Context, tx Tx, limits timeouts) error {
 	if err := setTimeouts(ctx, tx, limits); err != nil {
 		return err
 	}
-	patience := guardPatience
-	warning := time.AfterFunc(patience, func() {
+	warning := time.AfterFunc(guardPatience, func() {
 		warnTo(logger, "guard blocked: waited %v for %q, probably because an earlier holder is frozen inside its "+
 			"transaction. Use Fence in every writer, so that PostgreSQL ends such a transaction. "+
-			`To end it now, see "A blocked guard" in the runbook.`, patience, rows)
+			`To end it now, see "A blocked guard" in the runbook.`, guardPatience, rows)
 	})
 	defer warning.Stop()
 	statement, args := passStatement(rows, h.token, h.namespace, keepsStatements(tx))

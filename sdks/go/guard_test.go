@@ -18,23 +18,23 @@ func (lines guardLog) Write(line []byte) (int, error) {
 }
 
 func TestOnlyABlockedGuardWarnsAndOnlyOnce(t *testing.T) {
-	defer func(usual time.Duration) { guardPatience = usual }(guardPatience)
-	guardPatience = 300 * time.Millisecond
-	f, lines := start(t, nil), make(guardLog, 10)
-	f.transport.Log = log.New(lines, "", 0)
-	lease := f.hold(t)
-	for _, isBlocked := range []bool{false, true} {
-		expect(t, lease.Fence(context.Background(), Pgx(func(_ context.Context, query string, _ ...any) (any, error) {
-			if isBlocked && strings.Contains(query, "holdfast_guard.pass") {
-				eventually(t, "a warning", func() bool { return len(lines) > 0 })
-				time.Sleep(2 * guardPatience)
-			}
-			return nil, nil
-		})), nil)
-	}
-	if line := <-lines; len(lines) > 0 || !strings.Contains(line, "guard blocked") {
-		t.Fatal(line, len(lines))
-	}
+	inVirtualTime(t, func(t *testing.T) {
+		f, lines := startInMemory(t, nil), make(guardLog, 10)
+		f.transport.Log = log.New(lines, "", 0)
+		lease := f.hold(t)
+		for _, isBlocked := range []bool{false, true} {
+			expect(t, lease.Fence(context.Background(), Pgx(func(_ context.Context, query string, _ ...any) (any, error) {
+				if isBlocked && strings.Contains(query, "holdfast_guard.pass") {
+					time.Sleep(3 * guardPatience)
+				}
+				return nil, nil
+			})), nil)
+		}
+		time.Sleep(2 * guardPatience)
+		if len(lines) != 1 || !strings.Contains(<-lines, "guard blocked") {
+			t.Fatal(len(lines))
+		}
+	})
 }
 
 type stateError string

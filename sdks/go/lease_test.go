@@ -62,13 +62,15 @@ func TestValidityCountsFromSending(t *testing.T) {
 }
 
 func TestASlowExtensionCounts(t *testing.T) {
-	f := start(t, map[string]http.HandlerFunc{"Extend": func(w http.ResponseWriter, _ *http.Request) {
-		time.Sleep(time.Second) // More than a quarter of the time that remains.
-		io.WriteString(w, granted)
-	}})
-	lease := f.hold(t)
-	f.wall.Store(int64(57 * time.Second))
-	eventually(t, "the extension", func() bool { return lease.Remaining() > 3*time.Second })
+	inVirtualTime(t, func(t *testing.T) {
+		f := startInMemory(t, map[string]http.HandlerFunc{"Extend": func(w http.ResponseWriter, _ *http.Request) {
+			time.Sleep(time.Second) // More than a quarter of the time that remains.
+			io.WriteString(w, granted)
+		}})
+		lease := f.hold(t)
+		f.wall.Store(int64(57 * time.Second))
+		eventually(t, "the extension", func() bool { return lease.Remaining() > 3*time.Second })
+	})
 }
 
 func TestALateExtensionDoesNotReviveTheLease(t *testing.T) {

@@ -138,21 +138,23 @@ func TestALeaderWithOnErrorResignsAndRejoinsAfterAGrowingDelay(t *testing.T) {
 }
 
 func TestDoLeavesAFailingReleaseToTheBackground(t *testing.T) {
-	var isBack atomic.Bool
-	f := start(t, map[string]http.HandlerFunc{"Release": func(w http.ResponseWriter, r *http.Request) {
-		if isBack.Load() {
-			reply(200, released)(w, r)
-		} else {
-			reply(502, "")(w, r)
+	inVirtualTime(t, func(t *testing.T) {
+		var isBack atomic.Bool
+		f := startInMemory(t, map[string]http.HandlerFunc{"Release": func(w http.ResponseWriter, r *http.Request) {
+			if isBack.Load() {
+				reply(200, released)(w, r)
+			} else {
+				reply(502, "")(w, r)
+			}
+		}})
+		var lease *Lease
+		began := time.Now()
+		expect(t, f.Do(context.Background(), Exclusive("a"), func(l *Lease) error { lease = l; return nil }), nil)
+		if isBack.Store(true); time.Since(began) >= releaseWait {
+			t.Fatal("Do waited as long as Release does")
 		}
-	}})
-	var lease *Lease
-	began := time.Now()
-	expect(t, f.Do(context.Background(), Exclusive("a"), func(l *Lease) error { lease = l; return nil }), nil)
-	if isBack.Store(true); time.Since(began) >= releaseWait {
-		t.Fatal("Do waited as long as Release does")
-	}
-	expect(t, lease.Release(), nil)
+		expect(t, lease.Release(), nil)
+	})
 }
 
 func TestALossThatShowsAfterTheWorkHasReturnedIsLogged(t *testing.T) {

@@ -151,28 +151,32 @@ func TestTheTermsOfARunAreCheckedOnceAndAgainAfterARefusal(t *testing.T) {
 }
 
 func TestRefusedTermsAreReportedOnlyWhenTheTickIsDue(t *testing.T) {
-	refusal := reply(400, failure("invalid_argument", "FIELD_INVALID", "holdfast"))
-	f := start(t, map[string]http.HandlerFunc{"Acquire": refusal})
-	brief, cancel := context.WithTimeout(context.Background(), 200*time.Millisecond)
-	defer cancel()
-	_, err := f.RunScheduled(brief, "job", Tick{Every: time.Hour}, idle, TTL(time.Hour))
-	expect(t, err, context.DeadlineExceeded)
+	inVirtualTime(t, func(t *testing.T) {
+		refusal := reply(400, failure("invalid_argument", "FIELD_INVALID", "holdfast"))
+		f := startInMemory(t, map[string]http.HandlerFunc{"Acquire": refusal})
+		brief, cancel := context.WithTimeout(context.Background(), 200*time.Millisecond)
+		defer cancel()
+		_, err := f.RunScheduled(brief, "job", Tick{Every: time.Hour}, idle, TTL(time.Hour))
+		expect(t, err, context.DeadlineExceeded)
+	})
 }
 
 func TestARefusedToleranceIsLoggedOnceBeforeTheTick(t *testing.T) {
-	refusal := strings.Replace(failure("invalid_argument", "FIELD_INVALID", "holdfast"), `"no"`, `"TTL too long"`, 1)
-	f := start(t, map[string]http.HandlerFunc{"Acquire": reply(400, refusal)})
-	var logged strings.Builder
-	f.transport.Log = log.New(&logged, "", 0)
-	for range 3 {
-		brief, cancel := context.WithTimeout(context.Background(), 500*time.Millisecond)
-		_, err := f.RunScheduled(brief, "job", Tick{Every: time.Hour, Tolerance: 3 * time.Minute}, idle)
-		cancel()
-		expect(t, err, context.DeadlineExceeded)
-	}
-	if text := logged.String(); strings.Count(text, "job cannot run") != 1 || !strings.Contains(text, "tolerance") {
-		t.Fatal(text)
-	}
+	inVirtualTime(t, func(t *testing.T) {
+		refusal := strings.Replace(failure("invalid_argument", "FIELD_INVALID", "holdfast"), `"no"`, `"TTL too long"`, 1)
+		f := startInMemory(t, map[string]http.HandlerFunc{"Acquire": reply(400, refusal)})
+		var logged strings.Builder
+		f.transport.Log = log.New(&logged, "", 0)
+		for range 3 {
+			brief, cancel := context.WithTimeout(context.Background(), 500*time.Millisecond)
+			_, err := f.RunScheduled(brief, "job", Tick{Every: time.Hour, Tolerance: 3 * time.Minute}, idle)
+			cancel()
+			expect(t, err, context.DeadlineExceeded)
+		}
+		if text := logged.String(); strings.Count(text, "job cannot run") != 1 || !strings.Contains(text, "tolerance") {
+			t.Fatal(text)
+		}
+	})
 }
 
 func TestOnlyTheNewestTickOfAJobWaits(t *testing.T) {

@@ -8,10 +8,7 @@ import (
 	"net/http/httptest"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
-
-	"holdfast/internal/driver"
 )
 
 // replicas answers calls without a network. The host "first" can freeze.
@@ -47,20 +44,16 @@ func TestAClientThatListsAFrozenAndAHealthyReplicaLosesNoLease(t *testing.T) {
 		ttl := seconds * time.Second
 		for count, moments := range map[int]time.Duration{1: 12, 40: 4, 2000: 1} {
 			for moment := time.Duration(1); moment <= moments; moment++ {
-				synctest.Test(t, func(t *testing.T) { holdThroughFreeze(t, ttl, count, ttl/2*moment/moments) })
+				inVirtualTime(t, func(t *testing.T) { holdThroughFreeze(t, ttl, count, ttl/2*moment/moments) })
 			}
 		}
 	}
 }
 
 func holdThroughFreeze(t *testing.T, ttl time.Duration, count int, freezeAfter time.Duration) {
-	// Virtual time starts in 2000, and the client's clock counts from the start of the process.
-	time.Sleep(-driver.Now().Monotonic)
 	servers := &replicas{ttl: ttl, answerTime: min(ttl/30, time.Second)}
 	client, err := New(Config{Servers: []string{"http://first", "http://second"}, Transport: servers})
 	expect(t, err, nil)
-	// The client's goroutines must end before virtual time does.
-	defer time.Sleep(time.Minute)
 	defer client.Close()
 	leases := make([]*Lease, count)
 	for i := range leases {

@@ -26,38 +26,40 @@ func afterWait(handler http.HandlerFunc) http.HandlerFunc {
 var held = reply(409, failure("aborted", "HELD", "holdfast"))
 
 func TestADeadlineTellsAHeldLockFromAnOutage(t *testing.T) {
-	var calls atomic.Int64
-	var all sync.WaitGroup
-	for name, c := range map[string]struct {
-		acquire http.HandlerFunc
-		want    error
-	}{
-		"held":       {afterWait(held), ErrHeld},
-		"silent":     {silence, ErrUnavailable},
-		"no route":   {reply(502, ""), ErrUnavailable},
-		"store down": {afterWait(reply(503, failure("unavailable", "STORE_UNAVAILABLE", "holdfast"))), ErrUnavailable},
-		"silent after answers": {func(w http.ResponseWriter, r *http.Request) {
-			if calls.Add(1) > 20 {
-				silence(w, r)
-			}
-			held(w, r)
-		}, ErrUnavailable},
-	} {
-		f, name, want := start(t, map[string]http.HandlerFunc{"Acquire": c.acquire}), name, c.want
-		ctx, cancel := context.WithTimeout(context.Background(), 2500*time.Millisecond)
-		defer cancel()
-		// Some of the waiters queue in the process.
-		for range 2 * unary.WaitersAtServer {
-			all.Go(func() {
-				_, err := f.Acquire(ctx, Exclusive("a"))
-				isOnlyOne := errors.Is(err, ErrHeld) != errors.Is(err, ErrUnavailable)
-				if !errors.Is(err, want) || !errors.Is(err, context.DeadlineExceeded) || !isOnlyOne {
-					t.Error(name, err)
+	inVirtualTime(t, func(t *testing.T) {
+		var calls atomic.Int64
+		var all sync.WaitGroup
+		for name, c := range map[string]struct {
+			acquire http.HandlerFunc
+			want    error
+		}{
+			"held":       {afterWait(held), ErrHeld},
+			"silent":     {silence, ErrUnavailable},
+			"no route":   {reply(502, ""), ErrUnavailable},
+			"store down": {afterWait(reply(503, failure("unavailable", "STORE_UNAVAILABLE", "holdfast"))), ErrUnavailable},
+			"silent after answers": {func(w http.ResponseWriter, r *http.Request) {
+				if calls.Add(1) > 20 {
+					silence(w, r)
 				}
-			})
+				held(w, r)
+			}, ErrUnavailable},
+		} {
+			f, name, want := startInMemory(t, map[string]http.HandlerFunc{"Acquire": c.acquire}), name, c.want
+			ctx, cancel := context.WithTimeout(context.Background(), 2500*time.Millisecond)
+			defer cancel()
+			// Some of the waiters queue in the process.
+			for range 2 * unary.WaitersAtServer {
+				all.Go(func() {
+					_, err := f.Acquire(ctx, Exclusive("a"))
+					isOnlyOne := errors.Is(err, ErrHeld) != errors.Is(err, ErrUnavailable)
+					if !errors.Is(err, want) || !errors.Is(err, context.DeadlineExceeded) || !isOnlyOne {
+						t.Error(name, err)
+					}
+				})
+			}
 		}
-	}
-	all.Wait()
+		all.Wait()
+	})
 }
 
 func TestAWaiterReportsItsAgeAndIsNotGrantedByAWaitingAnswer(t *testing.T) {

@@ -3,8 +3,9 @@ import { expect } from 'chai';
 import { Child } from '#support/child.js';
 import { ROOT } from '#support/project-root.js';
 
-const LIMIT_MS = 600_000;
-const TEST = ['test', '-vet', 'off', '-count', '1', '-timeout', '5m', './...'];
+/** Go itself stops a package's tests after ten minutes, and then shows where they hang. */
+const LIMIT_MS = 900_000;
+const TEST = ['test', '-vet', 'off', '-count', '1', './...'];
 
 async function outputOf(folder: string, ...command: readonly string[]): Promise<string> {
   const child = new Child(command, { cwd: join(ROOT, folder) });
