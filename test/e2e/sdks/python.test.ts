@@ -19,9 +19,6 @@ import { storedKey } from '../../../client/src/once/key.js';
 import { leaseName } from '../../../client/src/once/once.js';
 import { GUARD_SCHEMA } from '../../../client/src/postgres/gen/schemas.js';
 
-/** The limit for a whole run of Python's tests. */
-const SUITE_MS = 8 * PATIENCE_MS;
-
 describe('the Python SDK', function () {
   this.timeout(4 * PATIENCE_MS);
   let server: ServerProcess;
@@ -48,32 +45,41 @@ client = holdfast.Client(sys.argv[2])`;
     rmSync(folder, { recursive: true });
   });
 
-  /** Runs modules of `sdks/python/tests`. */
+  /**
+   * Runs modules of `sdks/python/tests`. Each of their tests has a time limit, so the caller needs none. If a test
+   * hangs, the error ends with its name.
+   */
   async function passes(modules: readonly string[], env: Record<string, string>): Promise<void> {
     const servers = { TEST_SERVER: server.address, TEST_GRPC_SERVER: server.address, TEST_HTTP_SERVER: server.httpUrl };
     const options = { cwd: join(ROOT, 'sdks/python/tests'), env: { ...process.env, ...servers, ...env } };
-    const suite = new PythonProgram(['-m', 'unittest', ...modules], options);
-    const report = await suite.finish(undefined, SUITE_MS);
-    expect(report).to.match(/^Ran [1-9]\d+ tests.*\n\nOK\n/m);
+    const suite = new PythonProgram(['-m', 'unittest', '--verbose', ...modules], options);
+    const started = () => suite.stderr.match(/^test_\w+ \(/gm)?.length ?? 0;
+    while (!suite.hasEnded) {
+      const count = started();
+      await suite.until('the end of a test', () => started() > count || suite.hasEnded || undefined, 4 * PATIENCE_MS);
+    }
+    expect(await suite.finish()).to.match(/^Ran [1-9]\d+ tests.*\n\nOK\n/m);
   }
 
   it('passes all its own tests, with a real server', async () => {
     const database = await (await sharedPostgres()).newDatabase();
     await passes([], { TEST_DATABASE: database.url }).finally(() => database.stop());
-  }).timeout(SUITE_MS);
+  }).timeout(0);
 
-  it('passes the tests of its features over HTTP too', () =>
-    passes(['test_locks', 'test_once', 'test_lifetime', 'test_watches'], { TEST_SERVER: server.httpUrl }));
+  it('passes the tests of its features over HTTP too', async () => {
+    await passes(['test_locks', 'test_once', 'test_lifetime', 'test_watches'], { TEST_SERVER: server.httpUrl });
+  }).timeout(0);
 
-  it('passes the tests of its transports and locks with the oldest supported grpcio and protobuf', () =>
-    passes(['test_transports', 'test_locks', 'test_once', 'test_watches'], pathWith(OLDEST_DEPENDENCIES)));
+  it('passes the tests of its transports and locks with the oldest supported grpcio and protobuf', async () => {
+    await passes(['test_transports', 'test_locks', 'test_once', 'test_watches'], pathWith(OLDEST_DEPENDENCIES));
+  }).timeout(0);
 
   for (const path of SQLALCHEMY_PATHS) {
     it(`fences sessions with ${basename(path)}`, async () => {
       const database = await (await sharedPostgres()).newDatabase();
       const modules = ['orm_sessions', 'test_refusals.Refusals'];
       await passes(modules, { TEST_DATABASE: database.url, ...pathWith(path) }).finally(() => database.stop());
-    });
+    }).timeout(0);
   }
 
   it('runs the example, whose replicas share a job and finish a run at shutdown', async () => {

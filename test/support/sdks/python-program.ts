@@ -31,10 +31,10 @@ export class PythonProgram extends Child {
   }
 
   /** Ends the program's input, or sends it a signal. Resolves to its output if it then exits cleanly. */
-  async finish(signal?: NodeJS.Signals, limitMs = PATIENCE_MS): Promise<string> {
+  async finish(signal?: NodeJS.Signals): Promise<string> {
     if (signal === undefined) this.process.stdin?.end();
     else this.signal(signal);
-    const { code } = await this.exits(limitMs);
+    const { code } = await this.exits();
     if (code !== 0 || this.output.includes('Traceback')) throw new Error(this.output);
     return this.output;
   }
