@@ -25,14 +25,16 @@ func TestOnlyABlockedGuardWarnsAndOnlyOnce(t *testing.T) {
 		for _, isBlocked := range []bool{false, true} {
 			expect(t, lease.Fence(context.Background(), Pgx(func(_ context.Context, query string, _ ...any) (any, error) {
 				if isBlocked && strings.Contains(query, "holdfast_guard.pass") {
-					time.Sleep(3 * guardPatience)
+					if time.Sleep(3 * guardPatience); len(lines) == 0 {
+						t.Fatal("no warning while the guard is blocked")
+					}
 				}
 				return nil, nil
 			})), nil)
 		}
 		time.Sleep(2 * guardPatience)
-		if len(lines) != 1 || !strings.Contains(<-lines, "guard blocked") {
-			t.Fatal(len(lines))
+		if line := <-lines; len(lines) > 0 || !strings.Contains(line, "guard blocked") {
+			t.Fatal(line, len(lines))
 		}
 	})
 }
