@@ -19,6 +19,9 @@ import { storedKey } from '../../../client/src/once/key.js';
 import { leaseName } from '../../../client/src/once/once.js';
 import { GUARD_SCHEMA } from '../../../client/src/postgres/gen/schemas.js';
 
+/** The limit for a whole run of Python's tests, which is several times longer on a busy machine. */
+const SUITE_MS = 30 * PATIENCE_MS;
+
 describe('the Python SDK', function () {
   this.timeout(4 * PATIENCE_MS);
   let server: ServerProcess;
@@ -39,16 +42,13 @@ client = holdfast.Client(sys.argv[2])`;
     folder = mkdtempSync(join(tmpdir(), 'holdfast-python-'));
     server = await startServer({ args: ['--http-listen', '127.0.0.1:0'] });
   });
+  afterEach(() => PythonProgram.killAll());
   after(async () => {
-    await PythonProgram.killAll();
     await server.stop();
     rmSync(folder, { recursive: true });
   });
 
-  /**
-   * Runs modules of `sdks/python/tests`. Each of their tests has a time limit, so the caller needs none. If a test
-   * hangs, the error ends with its name.
-   */
+  /** Runs modules of `sdks/python/tests`, with a time limit for each test. If one hangs, the error names it. */
   async function passes(modules: readonly string[], env: Record<string, string>): Promise<void> {
     const servers = { TEST_SERVER: server.address, TEST_GRPC_SERVER: server.address, TEST_HTTP_SERVER: server.httpUrl };
     const options = { cwd: join(ROOT, 'sdks/python/tests'), env: { ...process.env, ...servers, ...env } };
@@ -64,22 +64,22 @@ client = holdfast.Client(sys.argv[2])`;
   it('passes all its own tests, with a real server', async () => {
     const database = await (await sharedPostgres()).newDatabase();
     await passes([], { TEST_DATABASE: database.url }).finally(() => database.stop());
-  }).timeout(0);
+  }).timeout(SUITE_MS);
 
   it('passes the tests of its features over HTTP too', async () => {
     await passes(['test_locks', 'test_once', 'test_lifetime', 'test_watches'], { TEST_SERVER: server.httpUrl });
-  }).timeout(0);
+  }).timeout(SUITE_MS);
 
   it('passes the tests of its transports and locks with the oldest supported grpcio and protobuf', async () => {
     await passes(['test_transports', 'test_locks', 'test_once', 'test_watches'], pathWith(OLDEST_DEPENDENCIES));
-  }).timeout(0);
+  }).timeout(SUITE_MS);
 
   for (const path of SQLALCHEMY_PATHS) {
     it(`fences sessions with ${basename(path)}`, async () => {
       const database = await (await sharedPostgres()).newDatabase();
       const modules = ['orm_sessions', 'test_refusals.Refusals'];
       await passes(modules, { TEST_DATABASE: database.url, ...pathWith(path) }).finally(() => database.stop());
-    }).timeout(0);
+    }).timeout(SUITE_MS);
   }
 
   it('runs the example, whose replicas share a job and finish a run at shutdown', async () => {
