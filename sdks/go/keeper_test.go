@@ -111,6 +111,9 @@ func TestAFailedBatchNeitherExtendsNorEndsALease(t *testing.T) {
 			if remaining := lease.Remaining(); remaining != 29500*time.Millisecond {
 				t.Fatal(remaining)
 			}
+		}
+		// After one release, the other lease is extended in a single call, which succeeds.
+		for _, lease := range leases {
 			expect(t, lease.Release(), nil)
 		}
 	}
