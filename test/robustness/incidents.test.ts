@@ -7,9 +7,7 @@ import { staged } from './incidents/play.js';
 const SELECTION = process.env['INCIDENTS'] || 'dead-holder,limit-full';
 const NAMES = SELECTION === 'all' ? INCIDENTS.map(({ name }) => name) : SELECTION.split(',');
 
-describe('incident response', function () {
-  this.timeout(300_000);
-
+describe('incident response', () => {
   before(() => {
     requireTools('promtool');
   });

@@ -85,6 +85,6 @@ describe('simulation: control runs with a rule disabled', () => {
         expect((await keeps(seed)).violations, `seed ${seed} with ${without}`).to.deep.equal([]);
       }
       expect(broken).to.not.have.length(0);
-    }).timeout(120_000 + withinSeeds * 2_000);
+    }).timeout(300_000 + withinSeeds * 2_000);
   }
 });

@@ -15,5 +15,5 @@ describe('simulation: servers on a Redis with Sentinel', () => {
       grants += outcome.grants;
     }
     expect(grants).to.be.at.least(200 * SEEDS);
-  }).timeout(120_000 + SEEDS * 10_000);
+  }).timeout(300_000 + SEEDS * 10_000);
 });

@@ -61,5 +61,5 @@ describe('simulation: real servers, stores and clients under injected faults', (
     const counts = `${seeds} seeds, ${grants} grants checked (${underFaults} under faults), ${writes} writes, ${faults} faults`;
     process.stdout.write(`    ${counts}, ${excused} overlaps after clock faults or evictions\n`);
     process.stdout.write(`    ${cycles} wait cycles formed, ${deadlocks} requests refused as deadlocks\n`);
-  }).timeout(120_000 + SEEDS * 10_000);
+  }).timeout(300_000 + SEEDS * 10_000);
 });

@@ -1,6 +1,6 @@
 /**
- * The limit of every wait that only a slow machine can lengthen. Mocha allows twice as long for a test or hook. Use a
- * shorter limit only where it is part of what the test checks, such as a release before the lease would expire.
+ * The limit of every wait that only a slow machine can lengthen. Mocha allows five times as long for a test or hook.
+ * Use a shorter limit only where it is part of what the test checks, such as a release before the lease would expire.
  */
 export const PATIENCE_MS = 60_000;
 

@@ -233,8 +233,7 @@ describe('lock handles at one server', () => {
     expect(await new LockClient(server.httpUrl).holders('deploy')).to.deep.equal([]);
   });
 
-  it('run the documented curl commands', async function () {
-    this.timeout(300_000);
+  it('run the documented curl commands', async () => {
     requireTools('curl');
     for (const phrase of ['curl', 'limit()'])
       expect(await runDocumented('docs/guides/http.md', phrase)).to.match(/"token":"\d{16}".*OUTCOME_RELEASED/s);

@@ -38,8 +38,7 @@ const BALANCERS = {
 };
 
 for (const [name, start] of Object.entries(BALANCERS)) {
-  describe(`${PAGE}: ${name} with TLS and one active replica`, function () {
-    this.timeout(180_000);
+  describe(`${PAGE}: ${name} with TLS and one active replica`, () => {
     let tls: ProxyTls;
     let deployment: Deployment;
     let clients: readonly Client[] = [];

@@ -13,8 +13,7 @@ import { errorOf } from '#support/postgres/ledger.js';
 import { ROOT } from '#support/project-root.js';
 import { run } from '#support/snippets.js';
 
-describe('three replicas of the payments example', function () {
-  this.timeout(5 * PATIENCE_MS);
+describe('three replicas of the payments example', () => {
   const deployment = new Deployment({ store: 'postgres', servers: 1, args: ['--default-ttl', '5s'] });
   const replicas: { child: ChildProcess; url: string }[] = [];
   const rows = async (query: string) => (await deployment.database.client.query(query)).rows;

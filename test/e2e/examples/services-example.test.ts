@@ -20,8 +20,7 @@ const source = (service: string): string => readFileSync(join(EXAMPLE, `${servic
 /** The addresses of a teller and of its ledger. */
 type Pair = Readonly<Record<'TELLER' | 'LEDGER', string>>;
 
-describe('the example of two services', function () {
-  this.timeout(4 * PATIENCE_MS);
+describe('the example of two services', () => {
   const deployment = new Deployment({ store: 'postgres', servers: 2, args: ['--default-ttl', '3s'] });
   const children: Child[] = [];
   let faulty: Pair;

@@ -5,8 +5,7 @@ import { FeatureDeployment } from '#support/features/feature-deployment.js';
 import { PartitionTeam } from '#support/workers/partition-team.js';
 
 for (const store of ['postgres', 'redis'] as const) {
-  describe(`partitions at three replicas on ${store}`, function () {
-    this.timeout(300_000);
+  describe(`partitions at three replicas on ${store}`, () => {
     const deployment = new FeatureDeployment(store);
     before(() => deployment.start());
     afterEach(() => deployment.closeClients());

@@ -57,9 +57,7 @@ function seriesOf(alert: string, name: string, faultsAt: (minute: number) => num
   return [{ series: `holdfast_${faulty}${labels}`, values }, good, fast].filter((each) => typeof each === 'object');
 }
 
-describe('Prometheus', function () {
-  this.timeout(300_000);
-
+describe('Prometheus', () => {
   let folder: string;
 
   before(() => {

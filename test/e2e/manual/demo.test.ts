@@ -53,9 +53,7 @@ function isAlive(pid: number): boolean {
 const allGone = (pids: readonly number[]): Promise<true> =>
   eventually(GONE_MS, `the end of ${pids}`, () => (pids.some(isAlive) ? undefined : true));
 
-describe('the demo', function () {
-  this.timeout(150_000);
-
+describe('the demo', () => {
   it('demonstrates its claims on Redis and leaves nothing running', async () => {
     const demo = new Demo('--store', 'redlock');
     expect(await demo.ended(), demo.output).to.equal(0);

@@ -10,8 +10,7 @@ import { canGrant, type ServerProcess, startServer } from '#support/server-proce
 import { storeListener } from '#support/stores/store-entries.js';
 import { TcpProxy } from '#support/tcp-proxy.js';
 
-describe('messages between servers', function () {
-  this.timeout(180_000);
+describe('messages between servers', () => {
   const cleanups: (() => Promise<unknown>)[] = [];
   afterEach(async () => {
     for (const cleanup of cleanups.splice(0).reverse()) await cleanup();

@@ -22,8 +22,7 @@ import { checkCanGrant } from '../../../server/src/store/postgres/dry-run.js';
 const BEFORE_EXPIRY_MS = 20_000;
 const SMALL_POOL = { connections: 2, callDeadlineMs: 300 };
 
-describe('a PostgreSQL that is slow or stalled', function () {
-  this.timeout(180_000);
+describe('a PostgreSQL that is slow or stalled', () => {
   const cleanups: (() => Promise<unknown>)[] = [];
   let server: PostgresServer;
   let database: TestDatabase;

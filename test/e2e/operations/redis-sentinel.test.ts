@@ -22,8 +22,7 @@ import { nodeKeys } from '../../../server/src/store/redlock/node/node-keys.js';
 /** Makes a pause last about seven seconds. */
 const SHORT = ['--max-ttl', '3s', '--default-ttl', '3s', '--redis-window', '1s'];
 
-describe('Redis with Sentinel', function () {
-  this.timeout(150_000);
+describe('Redis with Sentinel', () => {
   const cleanUps: (() => unknown)[] = [];
   afterEach(async () => {
     for (const cleanUp of cleanUps.splice(0).reverse()) await cleanUp();

@@ -52,8 +52,7 @@ function answerOf(language: Language, [ending, , , answer]: Row): Outcome | unde
 }
 
 // A client that gets no answer for a few seconds at the end of a window reports an outage in place of an overlap.
-describe('every SDK follows the table of outcomes (timed):', function () {
-  this.timeout(3 * PATIENCE_MS);
+describe('every SDK follows the table of outcomes (timed):', () => {
   const deployment = new JobDeployment('postgres');
   const paused = new Deployment({ store: 'postgres', servers: 1, args: ['--http-listen', '127.0.0.1:0'] });
   const workers = new Map<Language, Worker>();

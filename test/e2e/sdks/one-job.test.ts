@@ -17,8 +17,7 @@ interface Schedule {
   readonly since: number;
 }
 
-describe('one job on TypeScript, Python, Go, Java and shell replicas', function () {
-  this.timeout(3 * PATIENCE_MS);
+describe('one job on TypeScript, Python, Go, Java and shell replicas', () => {
   const deployment = new JobDeployment('embedded');
   const workers = new Map<Replica, Worker>();
   const runs: { readonly by: Replica; readonly at: number; readonly token: number }[] = [];

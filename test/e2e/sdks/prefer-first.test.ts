@@ -5,8 +5,7 @@ import { eachSdkWith, Worker } from '#support/sdks/worker.js';
 
 const withEachSdk = eachSdkWith('preferFirst');
 
-describe('every SDK that prefers the first server', function () {
-  this.timeout(3 * PATIENCE_MS);
+describe('every SDK that prefers the first server', () => {
   const deployment = new FeatureDeployment('postgres');
 
   beforeEach(() => deployment.start(['--max-connection-age', '3s']));

@@ -22,8 +22,7 @@ import { GUARD_SCHEMA } from '../../../client/src/postgres/gen/schemas.js';
 /** The limit for a whole run of Python's tests, which is several times longer on a busy machine. */
 const SUITE_MS = 30 * PATIENCE_MS;
 
-describe('the Python SDK', function () {
-  this.timeout(4 * PATIENCE_MS);
+describe('the Python SDK', () => {
   let server: ServerProcess;
   let folder: string;
 

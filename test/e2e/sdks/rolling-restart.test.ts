@@ -14,8 +14,7 @@ const TTL_MS = 20_000;
 /** More than a stopping server asks to move at once. */
 const OTHER_SESSIONS = 150;
 
-describe("every SDK and its earlier releases, with mutual TLS and the manual's certificates,", function () {
-  this.timeout(4 * PATIENCE_MS);
+describe("every SDK and its earlier releases, with mutual TLS and the manual's certificates,", () => {
   const clients: Client[] = [];
   let folder: string;
   let deployment: Deployment;

@@ -19,8 +19,7 @@ import { leaseName } from '../../../client/src/once/once.js';
 /** Outside `default`, a client that ignores its namespace somewhere no longer meets the others. */
 const namespace = 'billing';
 
-describe('every SDK, together with the others,', function () {
-  this.timeout(3 * PATIENCE_MS);
+describe('every SDK, together with the others,', () => {
   const deployment = new FeatureDeployment(jobStore('postgres'));
   const cleanups: (() => Promise<unknown>)[] = [];
   let client: Client;

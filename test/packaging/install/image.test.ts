@@ -11,8 +11,7 @@ import { artifact, DIST, inRoot, runIn, suiteFolder } from './support/dist.js';
 /** Docker sends SIGKILL this long after SIGTERM. */
 const STOP_TIMEOUT_MS = 10_000;
 
-describe('the image, run as its configuration says', function () {
-  this.timeout(300_000);
+describe('the image, run as its configuration says', () => {
   const volume = join(suiteFolder(), 'volume');
   const buildah = (...args: string[]): Promise<string> => runIn(DIST, 'buildah', ...args);
   let container: string;

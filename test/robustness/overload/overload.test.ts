@@ -59,8 +59,7 @@ const SCENES: readonly Scene[] = [
   { store: 'redis', kind: 'listings and reads', hasSlowStore: true },
 ];
 
-describe('holders of every SDK keep their leases, and probes pass (L7), while', function () {
-  this.timeout(180_000);
+describe('holders of every SDK keep their leases, and probes pass (L7), while', () => {
   let deployment: Deployment;
 
   afterEach(async () => {

@@ -13,8 +13,7 @@ type Held = Pick<Lease, 'signal' | 'token'>;
 
 const WITHIN_MS = 90_000;
 
-describe('a Redis group under faults', function () {
-  this.timeout(240_000);
+describe('a Redis group under faults', () => {
   let deployment: Deployment;
   const clients: Client[] = [];
   afterEach(async function () {

@@ -86,9 +86,7 @@ describe('the PostgreSQL store on a real database', () => {
 
   describe('behind PgBouncer in transaction mode, as a role with unusual defaults', () => {
     let bouncer: PgBouncer;
-    before(async function () {
-      // PgBouncer may have to be installed first.
-      this.timeout(180_000);
+    before(async () => {
       for (const setting of UNUSUAL_DEFAULTS) {
         await database.client.query(`alter role holdfast in database ${database.name} set ${setting}`);
       }

@@ -15,8 +15,7 @@ const ROUNDS = 5;
 /** Enough to cover kills at startup, during the first commits and in steady state. */
 const MOST_LINES = 400;
 
-describe('the embedded store in a process that is killed', function () {
-  this.timeout(180_000);
+describe('the embedded store in a process that is killed', () => {
   let directory: string;
   beforeEach(async () => {
     directory = await mkdtemp(join(tmpdir(), 'holdfast-kill-'));

@@ -13,8 +13,7 @@ import { useReplicatedPair } from '#support/postgres/replicated-pair.js';
 import { startServer } from '#support/server-process.js';
 import { requireTools } from '#support/tools.js';
 
-describe('behind Pgpool-II, which sends every read to a standby,', function () {
-  this.timeout(3 * PATIENCE_MS);
+describe('behind Pgpool-II, which sends every read to a standby,', () => {
   before(() => requireTools('pgpool'));
   const { cleanups, pair, sql } = useReplicatedPair();
 

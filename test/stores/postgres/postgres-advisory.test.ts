@@ -165,9 +165,7 @@ describe('leases with advisory locks', () => {
     await there.granted('a', grantee('x'));
   });
 
-  it('F5: are refused behind a transaction pooler', async function () {
-    // PgBouncer may have to be installed first.
-    this.timeout(180_000);
+  it('F5: are refused behind a transaction pooler', async () => {
     const bouncer = await startPgBouncer(database.server, 3);
     try {
       let reason: string | undefined;
@@ -188,8 +186,7 @@ describe('leases with advisory locks', () => {
     ['transaction', 4, 'a pooler is in between'],
     ['session', 10, 'fit'],
   ] as const) {
-    it(`F5: reliably classify a busy pooler with ${backends} connections in ${mode} mode`, async function () {
-      this.timeout(180_000);
+    it(`F5: reliably classify a busy pooler with ${backends} connections in ${mode} mode`, async () => {
       const bouncer = await startPgBouncer(database.server, backends, mode);
       const url = new URL(database.url);
       url.port = String(bouncer.port);

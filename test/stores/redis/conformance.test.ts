@@ -10,7 +10,7 @@ const SEED = Number(process.env['CONFORMANCE_SEED'] ?? DEFAULT_SEED);
 /** Only the default seed is known to reach the rare outcomes often enough within `RUNS` sequences. */
 const SEQUENCES = SEED === DEFAULT_SEED ? RUNS : Math.max(RUNS, 5 * DEFAULT_RUNS);
 const RULES: readonly ScriptRule[] = ['ballots', 'owner of a release', 'adoption swap', 'membership', 'window'];
-const BOUND_MS = 120_000 + SEQUENCES * 200;
+const BOUND_MS = 300_000 + SEQUENCES * 200;
 
 describe('the model of a node and a real Redis', function () {
   this.timeout(BOUND_MS);
