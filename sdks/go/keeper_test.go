@@ -40,31 +40,39 @@ func TestAnExtensionWithAnotherTokenEndsTheLeaseWithoutARelease(t *testing.T) {
 }
 
 func TestManyLeasesShareATimerAndBatchesWithinTheServersLimits(t *testing.T) {
-	for _, prefix := range []string{"a", strings.Repeat("<", 200)} {
-		var calls atomic.Int64
-		f := start(t, map[string]http.HandlerFunc{"BatchLocks": func(w http.ResponseWriter, r *http.Request) {
-			batch := batchOf(r)
-			if count := len(batch.Extensions) + len(batch.Releases); count > 500 || r.ContentLength > 64<<10 {
-				t.Error(count, r.ContentLength)
+	inVirtualTime(t, func(t *testing.T) {
+		for _, prefix := range []string{"a", strings.Repeat("<", 200)} {
+			var calls atomic.Int64
+			f := startInMemory(t, map[string]http.HandlerFunc{"BatchLocks": func(w http.ResponseWriter, r *http.Request) {
+				batch := batchOf(r)
+				if count := len(batch.Extensions) + len(batch.Releases); count > 500 || r.ContentLength > 64<<10 {
+					t.Error(count, r.ContentLength)
+				}
+				calls.Add(1)
+				fmt.Fprintf(w, `{"extensions":[%s],"releases":[%s]}`,
+					results(len(batch.Extensions), granted), results(len(batch.Releases), released))
+			}})
+			before := runtime.NumGoroutine()
+			leases := f.holdMany(t, 700, prefix)
+			eventually(t, "no goroutine per lease", func() bool { return runtime.NumGoroutine() < before+50 })
+			f.extendAll(t, leases)
+			if count := calls.Load(); count < 2 || count > 20 {
+				t.Fatal(count)
 			}
-			calls.Add(1)
-			fmt.Fprintf(w, `{"extensions":[%s],"releases":[%s]}`,
-				results(len(batch.Extensions), granted), results(len(batch.Releases), released))
-		}})
-		before := runtime.NumGoroutine()
-		leases := f.holdMany(t, 700, prefix)
-		eventually(t, "no goroutine per lease", func() bool { return runtime.NumGoroutine() < before+50 })
-		f.extendAll(t, leases)
-		if count := calls.Load(); count < 2 || count > 20 {
-			t.Fatal(count)
+			for _, lease := range leases {
+				expect(t, lease.Err(), nil)
+			}
+			f.Close()
 		}
-		for _, lease := range leases {
-			expect(t, lease.Err(), nil)
-		}
-		f.Close()
-		if count := f.connections.Load(); count > 200 {
-			t.Fatal(count)
-		}
+	})
+}
+
+func TestManyLeasesNeedFewConnections(t *testing.T) {
+	f := start(t, nil)
+	f.extendAll(t, f.holdMany(t, 700, "a"))
+	f.Close()
+	if count := f.connections.Load(); count > 200 {
+		t.Fatal(count)
 	}
 }
 
@@ -120,15 +128,17 @@ func TestAFailedBatchNeitherExtendsNorEndsALease(t *testing.T) {
 }
 
 func TestSingleCallsReplaceARefusedBatch(t *testing.T) {
-	f := start(t, map[string]http.HandlerFunc{"BatchLocks": reply(http.StatusRequestEntityTooLarge, "<html>")})
-	leases := f.holdMany(t, 100, "a")
-	f.extendAll(t, leases)
-	for _, lease := range leases {
-		expect(t, lease.Err(), nil)
-	}
-	if f.Close(); len(f.released) != 100 {
-		t.Fatal(len(f.released))
-	}
+	inVirtualTime(t, func(t *testing.T) {
+		f := startInMemory(t, map[string]http.HandlerFunc{"BatchLocks": reply(http.StatusRequestEntityTooLarge, "<html>")})
+		leases := f.holdMany(t, 100, "a")
+		f.extendAll(t, leases)
+		for _, lease := range leases {
+			expect(t, lease.Err(), nil)
+		}
+		if f.Close(); len(f.released) != 100 {
+			t.Fatal(len(f.released))
+		}
+	})
 }
 
 func TestABatchThatIsRefusedOnlyBrieflyStaysABatch(t *testing.T) {

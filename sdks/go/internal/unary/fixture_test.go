@@ -10,6 +10,7 @@ import (
 	"path"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -19,7 +20,18 @@ const (
 	heldBody = `{"code":"aborted","details":[{"type":"google.rpc.ErrorInfo","value":"CgRIRUxEEghob2xkZmFzdA"}]}`
 )
 
-// fixture is a transport with its lanes, a clock that stands still, and a scripted server.
+// inVirtualTime runs a test in which time passes only while all goroutines wait, so that a slow machine cannot fail it.
+func inVirtualTime(t *testing.T, test func(*testing.T)) {
+	synctest.Test(t, func(t *testing.T) {
+		// Virtual time starts in 2000, and the clock counts from the start of the process.
+		time.Sleep(-now().Monotonic)
+		// The transport's goroutines must end before virtual time does.
+		t.Cleanup(func() { time.Sleep(time.Minute) })
+		test(t)
+	})
+}
+
+// fixture is a transport with its lanes, a clock that stands still, and a scripted server on a network in memory.
 type fixture struct {
 	transport            *Transport
 	extensions, releases *Lane
@@ -28,7 +40,7 @@ type fixture struct {
 }
 
 func start(t *testing.T, replies map[string]http.HandlerFunc) *fixture {
-	listener := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	server := httptest.NewTestServer(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		// A server notices a cancellation only once it has read the body.
 		data, _ := io.ReadAll(r.Body)
 		r.Body = io.NopCloser(bytes.NewReader(data))
@@ -41,16 +53,16 @@ func start(t *testing.T, replies map[string]http.HandlerFunc) *fixture {
 			io.WriteString(w, granted)
 		}
 	}))
-	t.Cleanup(listener.Close)
+	network := server.Client().Transport
 	closed, cancel := context.WithCancel(context.Background())
 	t.Cleanup(cancel)
-	address, _ := url.Parse(listener.URL)
+	address, _ := url.Parse(server.URL)
 	f := &fixture{closed: closed}
 	f.transport = NewTransport(Settings{
-		Servers: []*Server{NewServer(0, listener.URL, NewHost(address))},
+		Servers: []*Server{NewServer(0, server.URL, NewHost(address))},
 		Now:     func() instant { return instant{Monotonic: time.Duration(f.monotonic.Load())} },
 	})
-	f.transport.UseHTTP(nil, nil)
+	f.transport.UseHTTP(nil, network)
 	f.extensions, f.releases = NewLanes(f.transport, closed)
 	return f
 }
