@@ -53,16 +53,19 @@ func start(t *testing.T, replies map[string]http.HandlerFunc) *fixture {
 			io.WriteString(w, granted)
 		}
 	}))
-	network := server.Client().Transport
+	dial := server.Client().Transport.(*http.Transport).DialContext
 	closed, cancel := context.WithCancel(context.Background())
 	t.Cleanup(cancel)
-	address, _ := url.Parse(server.URL)
+	address, _ := url.Parse("http://localhost")
 	f := &fixture{closed: closed}
 	f.transport = NewTransport(Settings{
-		Servers: []*Server{NewServer(0, server.URL, NewHost(address))},
+		Servers: []*Server{NewServer(0, address.String(), NewHost(address))},
 		Now:     func() instant { return instant{Monotonic: time.Duration(f.monotonic.Load())} },
 	})
-	f.transport.UseHTTP(nil, network)
+	f.transport.UseHTTP(nil, nil)
+	t.Cleanup(f.transport.Close)
+	pools := f.transport.wire.(*httpWire)
+	pools.http.DialContext, pools.upkeep.DialContext = dial, dial
 	f.extensions, f.releases = NewLanes(f.transport, closed)
 	return f
 }
