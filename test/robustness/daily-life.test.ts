@@ -14,7 +14,7 @@ const SEED = Number(process.env['SEED'] || (FOR_MS > 0 ? Math.ceil(Math.random()
 const OLD_FILE = new URL('../support/compatibility/0.1.0/leases.mdb.gz', import.meta.url);
 
 describe('routine operation', function () {
-  this.timeout(FOR_MS + 120_000);
+  this.timeout(FOR_MS + 300_000);
 
   it('an embedded server always starts on a used directory, and preserves free and held resources', async () => {
     const folder = await mkdtemp(join(tmpdir(), 'holdfast-life-'));

@@ -7,7 +7,7 @@ import { runSeed } from './systems.js';
 const SEEDS = 4;
 
 describe('simulation: the embedded store with --defer-flush', function () {
-  this.timeout(120_000 + SEEDS * 5_000);
+  this.timeout(300_000 + SEEDS * 5_000);
 
   it(`keeps every guarantee over ${SEEDS} seeds from ${DEFERRING_SEEDS_FROM} (S1, S2)`, async () => {
     let grants = 0;

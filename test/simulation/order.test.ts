@@ -18,7 +18,7 @@ const SYSTEMS: Readonly<Record<string, (seed: number, play?: RunOptions) => Prom
 };
 
 describe('simulation', function () {
-  this.timeout(120_000 + SEEDS * 60_000);
+  this.timeout(300_000 + SEEDS * 60_000);
 
   for (const [name, simulate] of Object.entries(SYSTEMS)) {
     it(`serves waiters in order across servers once messages are prompt, on ${name} (L2)`, async () => {

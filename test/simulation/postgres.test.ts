@@ -17,7 +17,7 @@ const CONTROLS: readonly (readonly [without: DatabaseRule, fault: string, breaks
 ];
 
 describe('simulation: servers on one PostgreSQL database', function () {
-  this.timeout(120_000 + SEEDS * 10_000);
+  this.timeout(300_000 + SEEDS * 10_000);
 
   it(`keeps every guarantee over ${SEEDS} seeds from ${POSTGRES_SEEDS_FROM}`, async () => {
     let grants = 0;

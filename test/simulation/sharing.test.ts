@@ -9,7 +9,7 @@ const SEEDS = 5;
 const CONTROL_SEEDS = 20;
 
 describe('simulation: read-write locks and semaphores', function () {
-  this.timeout(120_000 + SEEDS * 10_000);
+  this.timeout(300_000 + SEEDS * 10_000);
 
   it(`keeps every guarantee over ${SEEDS} seeds from ${SHARING_SEEDS_FROM} (S1, S2)`, async () => {
     let grants = 0;

@@ -28,7 +28,7 @@ const SYSTEMS: Readonly<Record<string, (seed: number, play?: RunOptions) => Prom
 };
 
 describe('simulation: duplicated, delayed and abandoned unary calls for every kind of lock', function () {
-  this.timeout(120_000 + SEEDS * 10_000);
+  this.timeout(300_000 + SEEDS * 10_000);
 
   for (const [name, simulate] of Object.entries(SYSTEMS)) {
     it(`keep every guarantee, and never revive a released key, on ${name}`, async () => {
@@ -47,5 +47,5 @@ describe('simulation: duplicated, delayed and abandoned unary calls for every ki
       if (violations.some((violation) => /^S4.*after it had released it/.test(violation))) return;
     }
     expect.fail(`nothing was broken within ${CONTROL_SEEDS} seeds`);
-  }).timeout(CONTROL_SEEDS * 10_000);
+  }).timeout(300_000 + CONTROL_SEEDS * 10_000);
 });

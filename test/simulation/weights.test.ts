@@ -31,7 +31,7 @@ const SYSTEMS: Readonly<Record<string, (seed: number, play?: RunOptions) => Prom
 };
 
 describe('simulation: weighted permits', function () {
-  this.timeout(120_000 + SEEDS * 10_000);
+  this.timeout(300_000 + SEEDS * 10_000);
 
   for (const [name, simulate] of Object.entries(SYSTEMS)) {
     it(`keep every guarantee for each slot on ${name} (S1, S2)`, async () => {

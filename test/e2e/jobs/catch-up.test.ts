@@ -27,8 +27,7 @@ const outcome = await client.runScheduled('billing', options, () => {
 console.log(outcome.reason ?? 'ran');
 process.exit();`;
 
-describe('a job with catchUp runs its tick once after', function () {
-  this.timeout(2 * NEXT_TICK_MS);
+describe('a job with catchUp runs its tick once after', () => {
   let deployment: Deployment;
   let lines: string[];
 

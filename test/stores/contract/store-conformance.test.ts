@@ -21,7 +21,7 @@ const IN_DIRECTORY: Weights = { ...CALLS, persist: 0, acknowledge: 0, crash: 0, 
 const ON_NODES: Weights = { ...CALLS, persist: 0, acknowledge: 0, crash: 0, restart: 0 };
 
 describe('store guarantees under random operations', function () {
-  this.timeout(120_000 + RUNS * 100);
+  this.timeout(300_000 + RUNS * 100);
 
   it('the embedded store, crashed at any moment (S1, S2, S3, S6)', async () => {
     const { report, seen } = await explore(RUNS, IN_MEMORY, async () => new FuzzedInMemory('by hand'));

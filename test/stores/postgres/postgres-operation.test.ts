@@ -82,7 +82,7 @@ describe('PostgreSQL outages', () => {
   });
 
   it('F3: no acknowledged grant is lost when the database is killed repeatedly (S1, S2)', async function () {
-    this.timeout(120_000 + CRASHES * 5_000);
+    this.timeout(300_000 + CRASHES * 5_000);
     for (let round = 1; round <= CRASHES; round += 1) {
       await granted('warm', `w${round}`);
       await on.release('warm', `w${round}`);

@@ -43,8 +43,7 @@ const client = {
 };
 `;
 
-describe('the fencing recipes for other stores', function () {
-  this.timeout(2 * START_MS);
+describe('the fencing recipes for other stores', () => {
   let server: ServerProcess;
   let tools: string;
 
