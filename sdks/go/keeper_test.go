@@ -68,11 +68,13 @@ func TestManyLeasesShareATimerAndBatchesWithinTheServersLimits(t *testing.T) {
 }
 
 func TestManyLeasesNeedFewConnections(t *testing.T) {
-	f := start(t, nil)
-	f.extendAll(t, f.holdMany(t, 700, "a"))
-	f.Close()
-	if count := f.connections.Load(); count > 200 {
-		t.Fatal(count)
+	for _, prefix := range []string{"a", strings.Repeat("<", 200)} {
+		f := start(t, nil)
+		f.extendAll(t, f.holdMany(t, 700, prefix))
+		f.Close()
+		if count := f.connections.Load(); count > 200 {
+			t.Fatal(count)
+		}
 	}
 }
 
