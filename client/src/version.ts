@@ -1,5 +1,5 @@
 /** The version of this package, as its manifest has it. */
-export const VERSION = '0.17.0';
+export const VERSION = '0.18.0';
 
 /** Identifies the client to servers and proxies. */
 export const USER_AGENT = `holdfast-js/${VERSION}`;

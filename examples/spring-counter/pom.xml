@@ -13,7 +13,7 @@
 
   <properties>
     <java.version>25</java.version>
-    <holdfast.version>0.17.0</holdfast.version>
+    <holdfast.version>0.18.0</holdfast.version>
   </properties>
 
   <dependencies>

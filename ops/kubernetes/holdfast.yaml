@@ -8,7 +8,7 @@ metadata:
   labels:
     app.kubernetes.io/instance: holdfast
     app.kubernetes.io/name: holdfast
-    app.kubernetes.io/version: 0.17.0
+    app.kubernetes.io/version: 0.18.0
 spec:
   maxUnavailable: 1
   # A store outage makes every replica unready, which would otherwise block all node drains.
@@ -23,7 +23,7 @@ metadata:
   labels:
     app.kubernetes.io/instance: holdfast
     app.kubernetes.io/name: holdfast
-    app.kubernetes.io/version: 0.17.0
+    app.kubernetes.io/version: 0.18.0
 spec:
   type: ClusterIP
   selector: { app: "holdfast" }
@@ -39,7 +39,7 @@ metadata:
   labels:
     app.kubernetes.io/instance: holdfast
     app.kubernetes.io/name: holdfast
-    app.kubernetes.io/version: 0.17.0
+    app.kubernetes.io/version: 0.18.0
 spec:
   clusterIP: None
   # Operators must reach a replica that is not ready, to find out why.
@@ -56,7 +56,7 @@ metadata:
   labels:
     app.kubernetes.io/instance: holdfast
     app.kubernetes.io/name: holdfast
-    app.kubernetes.io/version: 0.17.0
+    app.kubernetes.io/version: 0.18.0
 spec:
   replicas: 3
   serviceName: holdfast-replicas
@@ -70,7 +70,7 @@ spec:
         app: holdfast
         app.kubernetes.io/instance: holdfast
         app.kubernetes.io/name: holdfast
-        app.kubernetes.io/version: 0.17.0
+        app.kubernetes.io/version: 0.18.0
     spec:
       # Covers the pause before the stop, the drain timeout, and closing the store.
       terminationGracePeriodSeconds: 40
@@ -96,7 +96,7 @@ spec:
           whenUnsatisfiable: ScheduleAnyway
       containers:
         - name: holdfast
-          image: registry.example/holdfast:0.17.0
+          image: registry.example/holdfast:0.18.0
           resources:
             requests:
               cpu: 250m

@@ -3,7 +3,7 @@
   <modelVersion>4.0.0</modelVersion>
   <groupId>holdfast</groupId>
   <artifactId>holdfast-parent</artifactId>
-  <version>0.17.0</version>
+  <version>0.18.0</version>
   <packaging>pom</packaging>
   <licenses>
     <license>

@@ -1,5 +1,5 @@
 apiVersion: v2
 name: holdfast
 description: A lease server for distributed locks that are fenced, fair and kept alive
-version: 0.17.0
-appVersion: 0.17.0
+version: 0.18.0
+appVersion: 0.18.0

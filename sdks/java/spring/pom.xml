@@ -4,7 +4,7 @@
   <parent>
     <groupId>holdfast</groupId>
     <artifactId>holdfast-parent</artifactId>
-    <version>0.17.0</version>
+    <version>0.18.0</version>
   </parent>
   <artifactId>holdfast-spring</artifactId>
   <description>Holdfast for Spring Boot and Spring transactions.</description>

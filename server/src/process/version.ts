@@ -1,2 +1,2 @@
 /** Must match the version in package.json. */
-export const VERSION = '0.17.0';
+export const VERSION = '0.18.0';

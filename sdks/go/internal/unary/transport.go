@@ -20,7 +20,7 @@ import (
 )
 
 const (
-	UserAgent        = "holdfast-go/0.17.0"
+	UserAgent        = "holdfast-go/0.18.0"
 	CallTimeout      = 3 * time.Second
 	maxResponseBytes = 16 << 20
 	forever          = time.Duration(math.MaxInt64)

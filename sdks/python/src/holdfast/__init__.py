@@ -1,6 +1,6 @@
 """Distributed locks, semaphores, leader election and idempotency for the Holdfast lease server."""
 
-__version__ = "0.17.0"
+__version__ = "0.18.0"
 
 from . import _pickles
 from ._client import AsyncClient, Client, Holder

@@ -43,7 +43,7 @@ import org.jspecify.annotations.Nullable;
  * and may reach another replica behind the same address.
  */
 public final class Dialer {
-    private static final String USER_AGENT = "holdfast-java/0.17.0";
+    private static final String USER_AGENT = "holdfast-java/0.18.0";
     /** A fixed flow-control window spares both sides the pings with which gRPC would estimate one. */
     private static final int WINDOW_BYTES = 4 << 20;
     /** gRPC and the JDK report an HTTP/1 listener only as text. */
