@@ -7,7 +7,7 @@ import {
   percentDecode,
   RuleSyntaxError,
 } from '../core/name-range.js';
-import { jobKey } from '../jobs/job-entry.js';
+import { jobKey } from '../idempotency/job-entry.js';
 import { IDENTITY_FORM, isIdentity } from './identity.js';
 import { intentLeaseName, intentName } from './intent-names.js';
 import { parseLimits } from './limits.js';

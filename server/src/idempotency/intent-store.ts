@@ -1,6 +1,6 @@
 import type { DatabaseIds } from '../core/peers/topics.js';
-import type { JobDeclaration, JobEntry } from '../jobs/job-entry.js';
 import type { Intent, IntentAttempt, IntentId, IntentOutcome } from './intent.js';
+import type { JobDeclaration, JobEntry } from './job-entry.js';
 
 /**
  * Stores intents: for each idempotency key, a record of the latest attempt at its operation and of the outcome, so that

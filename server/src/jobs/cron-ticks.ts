@@ -3,8 +3,8 @@ import { type CronExpression, CronExpressionParser } from 'cron-parser';
 import { checkName, MAX_LABEL_BYTES } from '../core/acquire/request-check.js';
 import { type Failure, printable } from '../core/failure.js';
 import type { Answer } from '../handlers/handler.js';
+import { type JobSchedule, MAX_JOBS } from '../idempotency/job-entry.js';
 import { explainExpression, explainZone, joinFields, splitFields } from './cron-dialects.js';
-import { type JobSchedule, MAX_JOBS } from './job-entry.js';
 import type { Ticks } from './job-state.js';
 
 const DAY_MS = 86_400_000;

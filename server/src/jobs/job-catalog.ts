@@ -5,7 +5,6 @@ import type { AttemptLeases } from '../handlers/intents/attempt-leases.js';
 import { wasRunning } from '../handlers/intents/intent-listing.js';
 import type { Intent, IntentId } from '../idempotency/intent.js';
 import { type IntentQuery, type IntentStore, IntentsUnavailableError } from '../idempotency/intent-store.js';
-import { compareIds, type KeyRange, listWithin } from '../idempotency/key-ranges.js';
 import {
   isRetirement,
   JOB_KEY_PREFIX,
@@ -17,7 +16,8 @@ import {
   parseTickKey,
   pastJob,
   tickKey,
-} from './job-entry.js';
+} from '../idempotency/job-entry.js';
+import { compareIds, type KeyRange, listWithin } from '../idempotency/key-ranges.js';
 import {
   isMissed,
   type JobRuns,

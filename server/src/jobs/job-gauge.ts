@@ -1,9 +1,9 @@
 import type { Clock } from '../core/ports/index.js';
 import type { IntentId } from '../idempotency/intent.js';
 import { IntentsUnavailableError } from '../idempotency/intent-store.js';
+import { jobName, MAX_JOBS, parseTickKey } from '../idempotency/job-entry.js';
 import type { Reading } from '../telemetry/metric-table.js';
 import type { JobCatalog, JobReport } from './job-catalog.js';
-import { jobName, MAX_JOBS, parseTickKey } from './job-entry.js';
 import { JOB_PROBLEMS, type JobProblem } from './job-state.js';
 
 const MAX_SERIES = 100;

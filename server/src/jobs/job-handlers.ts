@@ -18,9 +18,9 @@ import { pageRequest, pageToken } from '../handlers/page-token.js';
 import type { IntentId } from '../idempotency/intent.js';
 import { IntentsUnavailableError } from '../idempotency/intent-store.js';
 import { checkId, checkQuery, invalid } from '../idempotency/intent-validation.js';
+import { jobKey, jobName, LAST_TICK_MS, tickKey } from '../idempotency/job-entry.js';
 import type { KeyRange } from '../idempotency/key-ranges.js';
 import type { JobCatalog, JobReport } from './job-catalog.js';
-import { jobKey, jobName, LAST_TICK_MS, tickKey } from './job-entry.js';
 import type { JobState, MissedTicks, Run } from './job-state.js';
 import { beginRerun } from './rerun.js';
 

@@ -2,9 +2,9 @@ import type { Clock } from '../core/ports/index.js';
 import type { AttemptLeases } from '../handlers/intents/attempt-leases.js';
 import type { IntentAttempt } from '../idempotency/intent.js';
 import type { IntentEvent, IntentStore } from '../idempotency/intent-store.js';
+import { parseTickKey } from '../idempotency/job-entry.js';
 import { CounterFamily } from '../telemetry/instruments.js';
 import type { Reading } from '../telemetry/metric-table.js';
-import { parseTickKey } from './job-entry.js';
 
 const MAX_RUNS = 10_000;
 /** How many runs are looked up at once, so that a check does not fill the store's queues. */

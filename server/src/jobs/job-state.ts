@@ -1,6 +1,6 @@
 // Judges a job by its schedule and the records of its ticks.
 import type { Intent } from '../idempotency/intent.js';
-import { isRetirement, type JobEntry } from './job-entry.js';
+import { isRetirement, type JobEntry } from '../idempotency/job-entry.js';
 
 const OVERDUE_MS = 5 * 60_000;
 const HUNG_MS = 60 * 60_000;

@@ -4,9 +4,9 @@ import type { Clock } from '../core/ports/index.js';
 import type { IntentContext } from '../handlers/intents/intent-context.js';
 import { keyRanges, wasRunning } from '../handlers/intents/intent-listing.js';
 import { type IntentQuery, IntentsUnavailableError } from '../idempotency/intent-store.js';
+import { jobName, parseTickKey } from '../idempotency/job-entry.js';
 import { listWithin } from '../idempotency/key-ranges.js';
 import type { JobCatalog, JobReport } from './job-catalog.js';
-import { jobName, parseTickKey } from './job-entry.js';
 import { jobRanges } from './job-handlers.js';
 import type { JobProblem } from './job-state.js';
 

@@ -6,8 +6,8 @@ import type { IntentContext } from '../handlers/intents/intent-context.js';
 import { begunIntent } from '../handlers/intents/single-intent.js';
 import { attemptOf, wireIntent } from '../handlers/intents/wire-intent.js';
 import { checkAttempt, checkClientName, invalid } from '../idempotency/intent-validation.js';
+import { jobName, parseTickKey } from '../idempotency/job-entry.js';
 import type { JobCatalog } from './job-catalog.js';
-import { jobName, parseTickKey } from './job-entry.js';
 
 /** Answers `BeginRerun`. This is the only call that makes a finished record unfinished, and only a tick's failed one. */
 export async function beginRerun(

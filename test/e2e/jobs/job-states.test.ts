@@ -9,7 +9,7 @@ import { type CommandRun, runHoldfast } from '#support/holdfast-command.js';
 import { PREVIOUS_RELEASE } from '#support/releases.js';
 import { type ServerProcess, startServer } from '#support/server-process.js';
 import { SnippetFolder } from '#support/snippets.js';
-import { MAX_JOBS, MAX_JOBS_PER_IDENTITY } from '../../../server/src/jobs/job-entry.js';
+import { MAX_JOBS, MAX_JOBS_PER_IDENTITY } from '../../../server/src/idempotency/job-entry.js';
 
 const HOUR = 3_600_000;
 const HTTP = ['--http-listen', '127.0.0.1:0'];

@@ -21,7 +21,6 @@ const SERVER_LAYERS = [
   'handlers',
   'idempotency',
   'jobs',
-  'jobs/job-entry.ts',
   'rpc',
   'store',
   'store/embedded',
@@ -29,9 +28,6 @@ const SERVER_LAYERS = [
   'store/redlock',
   'telemetry',
 ].map((layer) => `server/src/${layer}`);
-
-/** The format in which jobs are stored. The stores know only this of jobs. */
-const JOB_ENTRY = 'server/src/jobs/job-entry.ts';
 
 const inClient = (...layers: readonly string[]): string[] => layers.map((layer) => posix.join('client/src', layer));
 
@@ -42,9 +38,8 @@ export const LAYERS: readonly Layer[] = [
   { path: 'server/src/index.ts', layers: ['server/src/config', 'server/src/process'], packages: [] },
   { path: 'server/src/process', layers: SERVER_LAYERS, packages: ['node:', 'dotenv'] },
   { path: 'server/src/core', layers: [], packages: [] },
-  { path: JOB_ENTRY, layers: [], packages: [] },
-  { path: 'server/src/idempotency', layers: ['server/src/core', JOB_ENTRY], packages: [] },
-  { path: 'server/src/access', layers: ['server/src/core', JOB_ENTRY], packages: ['node:', 'jose'] },
+  { path: 'server/src/idempotency', layers: ['server/src/core'], packages: [] },
+  { path: 'server/src/access', layers: ['server/src/core', 'server/src/idempotency'], packages: ['node:', 'jose'] },
   { path: 'server/src/config', layers: ['server/src/core'], packages: ['node:', 'commander'] },
   {
     path: 'server/src/handlers',
@@ -59,7 +54,6 @@ export const LAYERS: readonly Layer[] = [
       'server/src/handlers',
       'server/src/idempotency',
       'server/src/telemetry',
-      JOB_ENTRY,
     ],
     packages: ['@holdfast/protocol', 'cron-parser'],
   },
@@ -77,7 +71,7 @@ export const LAYERS: readonly Layer[] = [
   { path: 'server/src/store', layers: ['server/src/core'], packages: ['node:'] },
   {
     path: 'server/src/store/embedded',
-    layers: ['server/src/core', 'server/src/idempotency', JOB_ENTRY],
+    layers: ['server/src/core', 'server/src/idempotency'],
     packages: ['node:', 'lmdb'],
   },
   // The quorum logic is pure like the core, and reaches Redis through a port.
@@ -94,7 +88,7 @@ export const LAYERS: readonly Layer[] = [
   },
   {
     path: 'server/src/store/postgres',
-    layers: ['server/src/core', 'server/src/idempotency', JOB_ENTRY],
+    layers: ['server/src/core', 'server/src/idempotency'],
     packages: ['node:', 'pg'],
   },
   {

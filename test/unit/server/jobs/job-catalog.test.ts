@@ -5,9 +5,6 @@ import type { AttemptLeases } from '../../../../server/src/handlers/intents/atte
 import type { IntentContext } from '../../../../server/src/handlers/intents/intent-context.js';
 import type { Intent, IntentId } from '../../../../server/src/idempotency/intent.js';
 import { IntentsUnavailableError } from '../../../../server/src/idempotency/intent-store.js';
-import type { KeyRange } from '../../../../server/src/idempotency/key-ranges.js';
-import { MemoryIntents } from '../../../../server/src/in-process/memory-intents.js';
-import { JobCatalog, type JobReport } from '../../../../server/src/jobs/job-catalog.js';
 import {
   JOB_KEY_PREFIX,
   type JobDeclaration,
@@ -16,7 +13,10 @@ import {
   MAX_JOBS,
   MAX_JOBS_PER_IDENTITY,
   tickKey,
-} from '../../../../server/src/jobs/job-entry.js';
+} from '../../../../server/src/idempotency/job-entry.js';
+import type { KeyRange } from '../../../../server/src/idempotency/key-ranges.js';
+import { MemoryIntents } from '../../../../server/src/in-process/memory-intents.js';
+import { JobCatalog, type JobReport } from '../../../../server/src/jobs/job-catalog.js';
 import { JobGauge } from '../../../../server/src/jobs/job-gauge.js';
 import { beginRerun } from '../../../../server/src/jobs/rerun.js';
 import { EmbeddedIntents } from '../../../../server/src/store/embedded/intents/embedded-intents.js';

@@ -14,7 +14,7 @@ import {
   type NewestRecords,
   type Settled,
 } from '../../../idempotency/intent-store.js';
-import { parseTickKey, pastJob } from '../../../jobs/job-entry.js';
+import { parseTickKey, pastJob } from '../../../idempotency/job-entry.js';
 import { EmbeddedJobs } from './embedded-jobs.js';
 import {
   type IntentChange,

@@ -1,8 +1,8 @@
 import type { Clock } from '../../../core/ports/index.js';
 import type { IntentId } from '../../../idempotency/intent.js';
 import type { IntentQuery, JobStore } from '../../../idempotency/intent-store.js';
+import { isRetirement, type JobDeclaration, MAX_JOBS, MAX_JOBS_PER_IDENTITY } from '../../../idempotency/job-entry.js';
 import { compareIds } from '../../../idempotency/key-ranges.js';
-import { isRetirement, type JobDeclaration, MAX_JOBS, MAX_JOBS_PER_IDENTITY } from '../../../jobs/job-entry.js';
 import type { JobChange, StoredJob } from './intent-log.js';
 
 /** Keeps the entries of jobs in memory, and passes each change on to be written. */

@@ -1,5 +1,5 @@
 import type { Intent, IntentId } from '../../../idempotency/intent.js';
-import type { JobEntry } from '../../../jobs/job-entry.js';
+import type { JobEntry } from '../../../idempotency/job-entry.js';
 
 /** Where the second part of the index of finished intents begins, beyond every real time. */
 export const OWN_KEEP_BASE_MS = 2 ** 50;

@@ -1,6 +1,6 @@
 import type { Intent } from '../../../idempotency/intent.js';
 import type { JobStore } from '../../../idempotency/intent-store.js';
-import { LAST_TICK_MS, MAX_JOBS, MAX_JOBS_PER_IDENTITY, pastJob } from '../../../jobs/job-entry.js';
+import { LAST_TICK_MS, MAX_JOBS, MAX_JOBS_PER_IDENTITY, pastJob } from '../../../idempotency/job-entry.js';
 import { callOf, type Row, type SqlCall } from '../sql-call.js';
 import { intentOf, stateOf } from './intent-rows.js';
 
