@@ -9,6 +9,8 @@ import type { Ticks } from './job-state.js';
 
 const DAY_MS = 86_400_000;
 const LAST_MS = 9_999_999_999_999n;
+/** An expression that fires at all fires after any time. */
+const ANY_TIME_MS = Date.UTC(2020, 0);
 const MIN_TICKS = 3;
 const MAX_TICKS = 101;
 /** The rarest date that an expression can name, the fifth of a weekday in February, recurs within 40 years. */
@@ -61,6 +63,12 @@ export function listTicks(
     const isNever = /no such date|explicit day of month/.test(message);
     return invalid('cron', cron, isNever ? 'an expression that fires on some date' : `a cron expression (${message})`);
   }
+}
+
+/** Returns the fault that `listTicks` would find in an expression or its zone. */
+export function checkCron({ cron, timeZone }: JobSchedule): Failure | undefined {
+  const answer = listTicks({ cron, timeZone, atMs: 0n }, ANY_TIME_MS, 0);
+  return 'failure' in answer ? answer.failure : undefined;
 }
 
 /** Returns the ticks of a stored schedule, or `undefined` if it is invalid, as in a zone that is unknown here. */

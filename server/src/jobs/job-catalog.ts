@@ -68,14 +68,19 @@ export class JobCatalog {
     private readonly clock: Pick<Clock, 'atTurnEnd' | 'nowMs' | 'wallMs'>,
   ) {}
 
-  /** Stores a valid schedule, and returns whether the job is watched. See `DeclareJobRequest` for `startedForMs`. */
-  async declare(declaration: JobDeclaration, startedForMs = 0): Promise<boolean> {
+  /**
+   * Stores a schedule, and returns whether the job is watched, or the fault of its cron expression. That check can take
+   * milliseconds, so it waits for the turn too. See `DeclareJobRequest` for `startedForMs`.
+   */
+  async declare(declaration: JobDeclaration, startedForMs = 0): Promise<boolean | Failure> {
     const { clock, store } = this;
     const overloaded = (): Error => new IntentsUnavailableError('too many declarations of jobs are waiting');
     if (this.#waiting >= MAX_WAITING) throw overloaded();
     const untilMs = clock.nowMs() + MAX_WAIT_MS;
     return await this.#inTurn(async () => {
       if (clock.nowMs() > untilMs) throw overloaded();
+      const failure = declaration.everyMs > 0 ? undefined : (await loadCron()).checkCron(declaration);
+      if (failure !== undefined) return failure;
       const nowMs = clock.wallMs();
       const nextMs = (await ticksOf(declaration))?.after(Math.max(nowMs, declaration.sinceMs)) ?? nowMs;
       // A late tick of a job that has records must stay older than the declaration, or `checkTick` would let it pass.
@@ -257,10 +262,13 @@ export class JobCatalog {
 let cronTicks: Promise<typeof import('./cron-ticks.js')> | undefined;
 
 /** The first schedule loads the parser, which most servers never need. */
-async function ticksOf(schedule: JobDeclaration | undefined): Promise<JobTimes['ticks']> {
-  if (schedule === undefined) return undefined;
+function loadCron(): NonNullable<typeof cronTicks> {
   cronTicks ??= import('./cron-ticks.js');
-  return (await cronTicks).ticksOf(schedule);
+  return cronTicks;
+}
+
+async function ticksOf(schedule: JobDeclaration | undefined): Promise<JobTimes['ticks']> {
+  return schedule && (await loadCron()).ticksOf(schedule);
 }
 
 /** Calls a listing of the store, which returns fewer than `limit` only at its end, for the permitted ranges. */

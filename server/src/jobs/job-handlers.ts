@@ -26,8 +26,6 @@ import { beginRerun } from './rerun.js';
 
 const MIN_INTERVAL_MS = 100;
 const MAX_INTERVAL_MS = 366 * 86_400_000;
-/** An expression that fires at all fires after any time. */
-const ANY_TIME_MS = Date.UTC(2020, 0);
 const STATES: Readonly<Record<JobState, Job_State>> = {
   ok: Job_State.STATE_OK,
   unwatched: Job_State.STATE_UNWATCHED,
@@ -54,13 +52,14 @@ export function jobHandlers(
       using(catalog, async (jobs) => {
         const { cron, name, timeZone } = request;
         const id = { namespace: namespaceOf(request.namespace), key: jobKey(name) };
-        const failure = check(identity, 'acquire', name, id) ?? checkInterval(request) ?? (await checkCron(request));
+        const failure = check(identity, 'acquire', name, id) ?? checkInterval(request);
         if (failure !== undefined) return { failure };
         // Some SDKs accept any start date, such as the year 9999 for a job that must not run.
         const sinceMs = clampTime(request.sinceMs);
         const everyMs = Number(request.everyMs);
         const declaration = { ...id, cron, timeZone, everyMs, sinceMs, identity };
-        return { response: { watched: await jobs.declare(declaration, clampTime(request.startedForMs)) } };
+        const watched = await jobs.declare(declaration, clampTime(request.startedForMs));
+        return typeof watched === 'boolean' ? { response: { watched } } : { failure: watched };
       }),
     listJobs: (request, { identity }) => using(catalog, (jobs) => listJobs(request, jobs, authorizer, identity)),
     retireJob: ({ name, namespace }, { identity }) =>
@@ -126,12 +125,6 @@ function checkInterval({ cron, everyMs, timeZone }: DeclareJobRequest): Failure 
   const [min, max] = cron === '' && timeZone === '' ? [MIN_INTERVAL_MS, MAX_INTERVAL_MS] : [0, 0];
   if (everyMs >= min && everyMs <= max) return undefined;
   return invalid('every_ms', String(everyMs), `${MIN_INTERVAL_MS} to ${MAX_INTERVAL_MS}, or 0 with cron and time_zone`);
-}
-
-async function checkCron({ cron, everyMs, timeZone }: DeclareJobRequest): Promise<Failure | undefined> {
-  if (everyMs > 0n) return undefined;
-  const answer = (await import('./cron-ticks.js')).listTicks({ cron, timeZone, atMs: 0n }, ANY_TIME_MS, 0);
-  return 'failure' in answer ? answer.failure : undefined;
 }
 
 function wireJob(job: JobReport, missed: MissedTicks | undefined): Job {

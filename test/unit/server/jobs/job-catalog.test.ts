@@ -1,6 +1,7 @@
 import { randomUUID } from 'node:crypto';
 import { expect } from 'chai';
 import { VirtualClock } from '#support/virtual-clock.js';
+import type { CallContext } from '../../../../server/src/handlers/handler.js';
 import type { AttemptLeases } from '../../../../server/src/handlers/intents/attempt-leases.js';
 import type { IntentContext } from '../../../../server/src/handlers/intents/intent-context.js';
 import type { Intent, IntentId } from '../../../../server/src/idempotency/intent.js';
@@ -18,6 +19,7 @@ import type { KeyRange } from '../../../../server/src/idempotency/key-ranges.js'
 import { MemoryIntents } from '../../../../server/src/in-process/memory-intents.js';
 import { JobCatalog, type JobReport } from '../../../../server/src/jobs/job-catalog.js';
 import { JobGauge } from '../../../../server/src/jobs/job-gauge.js';
+import { jobHandlers } from '../../../../server/src/jobs/job-handlers.js';
 import { beginRerun } from '../../../../server/src/jobs/rerun.js';
 import { EmbeddedIntents } from '../../../../server/src/store/embedded/intents/embedded-intents.js';
 import type { StoredJob } from '../../../../server/src/store/embedded/intents/intent-log.js';
@@ -26,6 +28,12 @@ const [MINUTE, HOUR, DAY] = [60_000, 3_600_000, 86_400_000];
 const cron = (text: string, timeZone = 'UTC'): Partial<JobDeclaration> => ({ cron: text, timeZone });
 const HOURLY = cron('0 * * * *');
 const BILLING = { namespace: 'default', key: jobKey('billing') };
+const allow = (): undefined => undefined;
+const CONTEXT = {
+  authorizer: { checkRateLimit: allow, checkPermission: allow },
+  leases: { checkHeld: allow },
+  count: allow,
+} as unknown as IntentContext;
 
 /** Ends its turns by itself, and counts them. */
 class Calendar extends VirtualClock {
@@ -57,7 +65,7 @@ class Jobs {
     return this;
   }
 
-  declare(fields: Partial<JobDeclaration>, name = 'billing', startedFor?: string): Promise<boolean> {
+  declare(fields: Partial<JobDeclaration>, name = 'billing', startedFor?: string): ReturnType<JobCatalog['declare']> {
     const empty = { cron: '', timeZone: '', everyMs: 0, sinceMs: 0, identity: '' };
     return this.catalog.declare(
       { namespace: 'default', key: jobKey(name), ...empty, ...fields },
@@ -345,6 +353,10 @@ describe('a late tick without a record', () => {
 
 describe('the catalog of jobs', () => {
   const names = (count: number): string[] => Array.from({ length: count }, (_, n) => `j${String(n).padStart(4, '0')}`);
+  const STORED = {
+    ...{ cron: '', timeZone: '', everyMs: HOUR, sinceMs: 0 },
+    ...{ firstDeclaredAtMs: 0, declaredAtMs: 0, expiresAtMs: timeOf('01-02T00:00') },
+  };
 
   it('lists each job once, whether it has an entry, records or both, and only in the permitted ranges', async () => {
     const jobs = new Jobs();
@@ -399,17 +411,39 @@ describe('the catalog of jobs', () => {
     expect(calls).to.equal(1);
   });
 
-  it('bounds the entries of an identity and of the store, and reports a refusal until it has ended', async () => {
-    const times = {
-      everyMs: HOUR,
-      sinceMs: 0,
-      firstDeclaredAtMs: 0,
-      declaredAtMs: 0,
-      expiresAtMs: timeOf('01-02T00:00'),
+  it('checks one cron expression in a turn of the event loop', async () => {
+    const jobs = new Jobs();
+    const { declareJob } = jobHandlers(jobs.catalog, CONTEXT);
+    const turns = names(5).map(async (name) => {
+      const request = { namespace: '', name, cron: '0 3 30 2 *', timeZone: 'UTC', everyMs: 0n, sinceMs: 0n };
+      const answer = await declareJob(request, { identity: '' } as CallContext);
+      expect(answer).to.have.nested.property('failure.field', 'cron');
+      return jobs.clock.turns;
+    });
+    expect(new Set(await Promise.all(turns)).size).to.be.at.least(4);
+    expect(await jobs.list()).to.deep.equal([]);
+  });
+
+  it('reads about ten times as many entries to list ten times as many jobs', async () => {
+    const readsToList = async (count: number): Promise<number> => {
+      let reads = 0;
+      const stored = names(count).map((name) => ({
+        ...{ ...STORED, namespace: 'a', identity: '' },
+        get key(): string {
+          reads += 1;
+          return jobKey(name);
+        },
+      }));
+      expect(await new Jobs(DAY, stored).list()).to.have.length(count);
+      return reads;
     };
+    expect(await readsToList(5_000)).to.be.below(12 * (await readsToList(500)));
+  });
+
+  it('bounds the entries of an identity and of the store, and reports a refusal until it has ended', async () => {
     const stored = names(MAX_JOBS - 1).map((name, index) => {
       const identity = index < MAX_JOBS_PER_IDENTITY ? 'ann' : '';
-      return { namespace: 'a', key: jobKey(name), cron: '', timeZone: '', identity, ...times };
+      return { namespace: 'a', key: jobKey(name), identity, ...STORED };
     });
     const jobs = new Jobs(DAY, stored);
     expect(await jobs.declare({ ...HOURLY, identity: 'ann' })).to.equal(false);
@@ -509,16 +543,10 @@ describe('a rerun of a tick without a record', () => {
     await jobs.declare(cron('0 3 * * *'));
     await jobs.goTo('01-01T03:00').run('01-01T03:00');
     jobs.goTo('01-02T12:00');
-    const allow = (): undefined => undefined;
-    const context = {
-      authorizer: { checkRateLimit: allow, checkPermission: allow },
-      leases: { checkHeld: allow },
-      count: allow,
-    } as unknown as IntentContext;
     const rerun = async (tick: string): Promise<string> => {
       const key = tickKey(BILLING.key, timeOf(tick));
       const attempt = { namespace: 'default', key, leaseId: randomUUID(), token: 2n };
-      const answer = await beginRerun({ attempt, clientName: 'host', takeOver: false }, jobs.catalog, context);
+      const answer = await beginRerun({ attempt, clientName: 'host', takeOver: false }, jobs.catalog, CONTEXT);
       return 'failure' in answer ? answer.failure.reason : 'begun';
     };
     for (const tick of ['01-02T03:01', '01-03T03:00']) expect(await rerun(tick), tick).to.equal('ORDER_REFUSED');

@@ -34,8 +34,7 @@ export class EmbeddedJobs implements JobStore {
     const isUnchanged = known?.cron === cron && known.timeZone === timeZone && known.everyMs === everyMs;
     const firstDeclaredAtMs = isUnchanged ? known.firstDeclaredAtMs : Math.min(nowMs, fromMs);
     const entry = { ...declaration, identity, firstDeclaredAtMs, declaredAtMs: nowMs, expiresAtMs: nowMs + lifeMs };
-    const index = known ? entries.indexOf(known) : entries.findLastIndex((each) => compareIds(each, entry) < 0) + 1;
-    entries.splice(index, known ? 1 : 0, entry);
+    entries.splice(this.#indexFrom(entry), known ? 1 : 0, entry);
     await this.write([...expired, { id: entry, entry }]);
     return true;
   }
@@ -48,11 +47,17 @@ export class EmbeddedJobs implements JobStore {
 
   async list({ after, keyPrefix, limit, namespace }: IntentQuery): Promise<readonly StoredJob[]> {
     const nowMs = this.clock.wallMs();
-    const matching = this.#entries.filter(
-      (each) => [each.namespace, ''].includes(namespace) && each.key.startsWith(keyPrefix) && each.expiresAtMs > nowMs,
-    );
-    const start = after === undefined ? 0 : matching.findIndex((each) => compareIds(each, after) > 0);
-    return start < 0 ? [] : matching.slice(start, start + limit);
+    const first = this.#indexFrom({ namespace, key: keyPrefix });
+    const start = Math.max(first, after ? this.#indexFrom({ ...after, key: `${after.key}\0` }) : 0);
+    const found: StoredJob[] = [];
+    for (let index = start; index < this.#entries.length && found.length < limit; index += 1) {
+      const entry = this.#entries[index] as StoredJob;
+      const matches = [entry.namespace, ''].includes(namespace) && entry.key.startsWith(keyPrefix);
+      // In one namespace, the keys with a prefix are adjacent.
+      if (!matches && namespace !== '') break;
+      if (matches && entry.expiresAtMs > nowMs) found.push(entry);
+    }
+    return found;
   }
 
   async now(): Promise<number> {
@@ -62,6 +67,17 @@ export class EmbeddedJobs implements JobStore {
   get #entries(): StoredJob[] {
     this.#loaded ??= [...this.read()];
     return this.#loaded;
+  }
+
+  /** Returns the position of the first entry that does not sort before an id. */
+  #indexFrom(id: IntentId): number {
+    let [low, high] = [0, this.#entries.length];
+    while (low < high) {
+      const middle = (low + high) >>> 1;
+      if (compareIds(this.#entries[middle] as StoredJob, id) < 0) low = middle + 1;
+      else high = middle;
+    }
+    return low;
   }
 
   #remove(matches: (entry: StoredJob) => boolean): readonly JobChange[] {
