@@ -25,4 +25,5 @@ def shut_down(*_: object) -> None:
 
 signal.signal(signal.SIGTERM, shut_down)
 signal.signal(signal.SIGINT, shut_down)
-client.schedule("report", send_report, every=EVERY)
+# A report that falls into a restart is skipped.
+client.schedule("report", send_report, every=EVERY, catch_up=False)

@@ -48,6 +48,21 @@ class Jobs(unittest.TestCase):
             refusal("0 3 ? * 2-6 *", catch_up=False), r'^ambiguous cron.*"0 3 \* \* MON-FRI" for the other'
         )
 
+    def test_an_interval_of_an_hour_must_choose_whether_it_catches_up(self):
+        async def run_async():
+            async with holdfast.AsyncClient(SERVER) as client:
+                await client.run_scheduled(self.name, mock.AsyncMock(), every=timedelta(days=1))
+
+        for call in (
+            lambda: self.tick(every=3600),
+            lambda: self.client.schedule(self.name, print, every=3600, on_error=lambda *_: None),
+            lambda: asyncio.run(run_async()),
+        ):
+            self.assertRaisesRegex(ValueError, "^invalid catch_up.*an hour or more.*CatchUp.*or False", call)
+        self.client.close()
+        for options in ({"every": 3599}, {"every": 3600, "catch_up": False}):
+            self.assertRaisesRegex(holdfast.HoldfastError, "^client closed", self.tick, **options)
+
     def test_false_turns_catching_up_off(self):
         self.assertEqual(self.tick(every=0.01, catch_up=False).result, "done")
 
@@ -360,6 +375,48 @@ class Jobs(unittest.TestCase):
             time.sleep(1)
             self.assertEqual(owned, set())
         until(lambda: len(owned) == 2)
+
+    def test_a_worker_with_another_count_starts_when_the_work_of_the_older_one_has_ended(self):
+        old, leave, returned = [], threading.Event(), threading.Event()
+        pool = self.enterContext(ThreadPoolExecutor())
+        self.addCleanup(lambda: (leave.set(), returned.set()))
+        pool.submit(
+            self.client.run_partitions, self.name, 2, lambda _, lease: (old.append(lease), returned.wait()), stop=leave
+        )
+        until(lambda: len(old) == 2)
+        with self.assertLogs("holdfast") as logs:
+            new = self.start_healthy_worker(4)
+            time.sleep(1)
+            self.assertEqual((new, [lease.should_stop for lease in old]), (set(), [False, False]))
+            leave.set()
+            time.sleep(1)
+            self.assertEqual(new, set())
+            returned.set()
+            until(lambda: len(new) == 4)
+        self.assertRegex("\n".join(logs.output), r"\A.*worker waiting: \S+ has the count 4 .* worker \w{16}-of-2, .*\Z")
+
+    def test_a_worker_with_a_count_makes_way_for_another_that_never_waits(self):
+        owned = self.start_healthy_worker(2)
+        until(lambda: len(owned) == 2)
+        with self.assertLogs("holdfast"):
+            listed = self.start_healthy_worker(["0", "a"])
+            until(lambda: (owned, listed) == (set(), {"0", "a"}))
+
+    def test_work_does_not_start_beside_another_count_that_an_outdated_view_has_missed(self):
+        apply, held_back = _partitions.PartitionWorker._apply, []
+
+        def apply_late(worker, change):
+            if "/partition/" in change.name:
+                return held_back.append(change)
+            apply(worker, change)
+
+        self.enterContext(mock.patch.object(_partitions.PartitionWorker, "_apply", apply_late))
+        with self.client.lock(f"{self.name}/partition/3", value="other-of-4"):
+            owned = self.start_healthy_worker(1)
+            until(lambda: len(held_back) > 1)
+            time.sleep(1)
+            self.assertEqual(owned, set())
+        until(lambda: owned)
 
     def test_async_work_that_is_cancelled_from_elsewhere_is_reported_and_repeated(self):
         errors, stop = [], asyncio.Event()

@@ -1,5 +1,6 @@
 import asyncio
 import itertools
+import math
 import threading
 import unittest
 import uuid
@@ -12,7 +13,7 @@ import holdfast
 from holdfast import Answer, Done, FinalError, NotDone, NothingDoneError, OutcomeUnknownError
 from holdfast._runtime.loop import sleep, wait
 from holdfast._transport.transport import Transport
-from holdfast.v1.idempotency_service_pb2 import FailRequest
+from holdfast.v1.idempotency_service_pb2 import BeginRequest, FailRequest, GetRequest
 from support import PATIENCE, SERVER, clocks, until
 
 
@@ -37,6 +38,28 @@ class Once(unittest.TestCase):
             answers = list(pool.map(lambda _: self.once(), range(10)))
         self.assertCountEqual(answers, [Answer("paid", False)] + [Answer("paid", True)] * 9)
         self.pay.assert_called_once()
+
+    def test_keep_gives_the_record_its_own_period(self):
+        async def once(key, keep):
+            async with holdfast.AsyncClient(SERVER) as client:
+                await client.once(key, self.pay, keep=keep)
+
+        self.once(keep=timedelta(days=30))
+        asyncio.run(once(f"{self.key}/ever", math.inf))
+        self.client.once(f"{self.key}/default", self.pay)
+        records = [self.client._call(GetRequest(key=self.key + end)).result() for end in ("", "/ever", "/default")]
+        self.assertEqual([record.intent.keep_ms / 86_400_000 for record in records], [30, 365_000, 0])
+        for keep in (0, 0.5, -1, math.nan, True):
+            self.assertRaisesRegex(ValueError, "^invalid keep", self.once, keep=keep)
+
+    def test_keep_is_refused_before_the_work_if_the_server_ignores_it(self):
+        def without_keep(*, keep_ms, **fields):
+            return BeginRequest(**fields)
+
+        with mock.patch("holdfast.v1.idempotency_service_pb2.BeginRequest", without_keep):
+            self.assertRaisesRegex(holdfast.HoldfastError, "^keep not supported", self.once, keep=math.inf)
+        self.pay.assert_not_called()
+        self.assertEqual(self.once(), Answer("paid", False))
 
     def test_errors_say_whether_to_retry_with_the_same_key(self):
         def is_retryable(*arguments, **options):

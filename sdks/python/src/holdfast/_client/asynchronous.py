@@ -9,7 +9,7 @@ from datetime import datetime
 from typing import Any, Literal, Self, overload
 
 from .._errors import HeldError, HoldfastError, InProgressError
-from .._jobs.catch_up import CatchUp, CatchUpCall
+from .._jobs.catch_up import CatchUp, CatchUpCall, require_choice
 from .._jobs.partition_work import outlast, run_in_tasks
 from .._jobs.schedule import Schedule, Skipped, Tick
 from .._jobs.scheduler import ErrorHandler, reporting_failure
@@ -108,11 +108,12 @@ class AsyncClient(BaseClient[AsyncLock]):
         """Runs one tick of a job on at most one replica: the tick `at`, or the next multiple of `every` since 1970.
 
         The replicas' clocks may differ by `tolerance`. A tick is skipped while an earlier run is still going,
-        unless the job has `catch_up`.
+        unless the job has `catch_up`. An `every` of an hour or more needs `catch_up`, which may be `False`.
         """
         check_tick_work(work)
-        terms = {"ttl": ttl, "max_hold": max_hold}
-        return await self._run_tick(name, work, Schedule(at, every, tolerance), terms, catch_up)
+        schedule = Schedule(at, every, tolerance)
+        require_choice(catch_up, every_ms=schedule.every_ms)
+        return await self._run_tick(name, work, schedule, {"ttl": ttl, "max_hold": max_hold}, catch_up)
 
     @yielding
     async def schedule(
@@ -131,9 +132,9 @@ class AsyncClient(BaseClient[AsyncLock]):
     ) -> None:
         """Runs each tick of a job on at most one replica, until the client closes or the task is cancelled.
 
-        Give `every`, or `cron` with an IANA `time_zone` and `catch_up`, which is `False` if missed ticks may be lost.
-        Errors go to `on_error(error, at)` or to the log. Only invalid options also end the call. The other options are
-        those of `run_scheduled`.
+        Give `every`, or `cron` with an IANA `time_zone`. `cron` and an `every` of an hour or more need `catch_up`,
+        which is `False` if missed ticks may be lost. Errors go to `on_error(error, at)` or to the log. Only invalid
+        options also end the call. The other options are those of `run_scheduled`.
         """
 
         async def run(lease: AsyncLease, at: datetime) -> object:
@@ -230,10 +231,14 @@ class AsyncClient(BaseClient[AsyncLock]):
         *,
         fingerprint: object = None,
         if_unknown: Literal["fail", "retry"] | Callable[[Attempt[AsyncLease]], Awaitable[Done | NotDone]] = "fail",
+        keep: Duration | None = None,
         ttl: Duration | None = None,
         wait: Duration = DEFAULT_WAIT,
     ) -> Answer:
-        """Runs `work` once per idempotency key, and gives every retry the same result. A loss does not cancel it."""
+        """Runs `work` once per idempotency key, and gives every retry the same result. A loss does not cancel it.
+
+        The finished record expires after `keep` seconds, which may be `math.inf`, or else as the server is set up.
+        """
 
         async def invoke(function: Callable[[Any], Any], attempt: Any) -> Any:
             result = function(attempt)
@@ -242,7 +247,7 @@ class AsyncClient(BaseClient[AsyncLock]):
             return refuse_deferred(result)
 
         host = Host(self._namespace, self.name, self._call, self._withdraw, self._find_withdrawn, _result_of, invoke)
-        once = OnceCall(host, key, work, fingerprint, if_unknown)
+        once = OnceCall(host, key, work, fingerprint, if_unknown, keep)
         with self._key_lock(once.key, ttl, wait) as lock:
             with self._lookup(once, lock) as lookup:
                 if answer := await once.replay(lookup):

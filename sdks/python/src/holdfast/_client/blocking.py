@@ -10,7 +10,7 @@ from typing import Any, Literal, Self, cast, overload
 
 from .._django import ONCE_IN_ATOMIC, refuse_atomic_block
 from .._errors import HeldError, InProgressError
-from .._jobs.catch_up import CatchUp, CatchUpCall
+from .._jobs.catch_up import CatchUp, CatchUpCall, require_choice
 from .._jobs.partition_work import run_in_threads
 from .._jobs.schedule import Schedule, Skipped, Tick
 from .._jobs.scheduler import ErrorHandler, _is_main_thread, reporting_failure
@@ -108,11 +108,13 @@ class Client(BaseClient[Lock]):
         """Runs one tick of a job on at most one replica: the tick `at`, or the next multiple of `every` since 1970.
 
         The replicas' clocks may differ by `tolerance`. A tick is skipped while an earlier run is still going,
-        unless the job has `catch_up`.
+        unless the job has `catch_up`. An `every` of an hour or more needs `catch_up`, which may be `False`.
         """
         _check_blocking(work)
         check_tick_work(work)
-        return self._run_tick(name, work, Schedule(at, every, tolerance), {"ttl": ttl, "max_hold": max_hold}, catch_up)
+        schedule = Schedule(at, every, tolerance)
+        require_choice(catch_up, every_ms=schedule.every_ms)
+        return self._run_tick(name, work, schedule, {"ttl": ttl, "max_hold": max_hold}, catch_up)
 
     def schedule(
         self,
@@ -130,9 +132,9 @@ class Client(BaseClient[Lock]):
     ) -> None:
         """Runs each tick of a job on at most one replica, until the client closes.
 
-        Give `every`, or `cron` with an IANA `time_zone` and `catch_up`, which is `False` if missed ticks may be lost.
-        Errors go to `on_error(error, at)` or to the log. Only invalid options also end the call. The other options are
-        those of `run_scheduled`.
+        Give `every`, or `cron` with an IANA `time_zone`. `cron` and an `every` of an hour or more need `catch_up`,
+        which is `False` if missed ticks may be lost. Errors go to `on_error(error, at)` or to the log. Only invalid
+        options also end the call. The other options are those of `run_scheduled`.
         """
 
         def run(lease: Lease, at: datetime) -> object:
@@ -222,13 +224,15 @@ class Client(BaseClient[Lock]):
         *,
         fingerprint: object = None,
         if_unknown: Literal["fail", "retry"] | Callable[[Attempt[Lease]], Done | NotDone] = "fail",
+        keep: Duration | None = None,
         ttl: Duration | None = None,
         wait: Duration = DEFAULT_WAIT,
         inside_atomic: bool = False,
     ) -> Answer:
         """Runs `work` once per idempotency key, and gives every retry the same result.
 
-        It is refused inside Django's `atomic`, unless `inside_atomic` says that the work writes nothing there.
+        The finished record expires after `keep` seconds, which may be `math.inf`, or else as the server is set up.
+        The call is refused inside Django's `atomic`, unless `inside_atomic` says that the work writes nothing there.
         """
 
         # `OnceCall` is async code that both clients share. Here its hooks block, so `_finish` needs no event loop.
@@ -242,7 +246,7 @@ class Client(BaseClient[Lock]):
         if not inside_atomic:
             refuse_atomic_block(ONCE_IN_ATOMIC)
         host = Host(self._namespace, self.name, self._call, self._withdraw, self._find_withdrawn, result_of, invoke)
-        once = OnceCall(host, key, work, fingerprint, if_unknown)
+        once = OnceCall(host, key, work, fingerprint, if_unknown, keep)
         with self._key_lock(once.key, ttl, wait) as lock:
             with self._lookup(once, lock) as lookup:
                 if answer := _finish(once.replay(lookup)):

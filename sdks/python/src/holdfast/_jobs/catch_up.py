@@ -39,6 +39,7 @@ MIN_OUTAGE = 1.0
 # How long a refused token is retried. After as long without a refusal, the next one is a new fault.
 REFUSAL_RETRIES = 30.0
 NO_OUTCOME = "was begun, but recorded no outcome"
+LONG_INTERVAL_MS = 3_600_000
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -59,6 +60,15 @@ class CatchUp:
             raise ValueError("invalid since: give a datetime with a time zone, from 1970 on")
         if self.if_unknown not in ("fail", "retry"):
             raise ValueError("invalid if_unknown: give 'fail' or 'retry'")
+
+
+def require_choice(catch_up: CatchUp | Literal[False] | None, *, cron: str | None = None, every_ms: int) -> None:
+    """Makes a job say whether it catches up, if a tick that a restart has cost it may not be followed soon."""
+    if catch_up is None and (cron or every_ms >= LONG_INTERVAL_MS):
+        raise ValueError(
+            "invalid catch_up: with `cron` or an `every` of an hour or more, give holdfast.CatchUp(within=..., "
+            "since=...) to run a missed tick late, or False if a tick may be lost while no replica runs"
+        )
 
 
 def tick_key(name: str, at_ms: int) -> str:

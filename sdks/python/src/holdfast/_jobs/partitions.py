@@ -4,6 +4,9 @@ A partition is a named part of a job, and its owner is the worker that holds its
 membership lock, whose value is a digest of its list of partitions. Workers watch both kinds of lock, and each computes
 its own share. A pass is one round of reading the changes and rebalancing. A group is settled when every partition has
 an owner and the workers' counts differ by at most one.
+
+With another count of partitions, a record belongs to another partition. A worker that was given a count therefore says
+so in its id, and works only beside workers with that count.
 """
 
 import hashlib
@@ -13,6 +16,7 @@ import secrets
 from collections import Counter, defaultdict
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
+from functools import partial
 from typing import Any
 
 from .._errors import HeldError, HoldfastError, LeaseLostError, UnavailableError
@@ -20,7 +24,7 @@ from .._locks.lease import LeaseState
 from .._locks.lock import BaseLock
 from .._runtime.clock import Stopwatch
 from .._runtime.future import Future
-from .._runtime.loop import log
+from .._runtime.loop import log, warn
 from .._watching.watch import Feed
 from .._watching.watch_state import NameHolder, NameState
 
@@ -33,20 +37,32 @@ STUCK_TIME = 2.0
 # The longest that a worker without a TTL of its own waits for the group to settle.
 DEFAULT_JOIN_WAIT = 30.0
 STUCK = "partition stuck: the work on {} continues after its lease has ended; the worker leaves the group meanwhile"
+WAITING = "worker waiting: {} has the count {} here, and takes no partition beside worker {}, whose count may differ"
 
 
-def partitions_of(partitions: int | Sequence[str]) -> list[str]:
+@dataclass(frozen=True)
+class Partitions:
+    names: list[str]
+    is_count: bool
+
+
+def partitions_of(partitions: int | Sequence[str]) -> Partitions:
     count = partitions if isinstance(partitions, int) else len(partitions)
     if isinstance(partitions, str | bool) or not 0 < count <= MAX_PARTITIONS:
         raise ValueError(f"invalid partitions: give a count, or a list of 1 to {MAX_PARTITIONS} names")
     names = list(map(str, range(count)) if isinstance(partitions, int) else partitions)
     if not all(isinstance(name, str) and name for name in names) or len(set(names)) < count:
         raise ValueError("invalid partitions: the names must be different, non-empty strings")
-    return names
+    return Partitions(names, isinstance(partitions, int))
 
 
 def digest_of(partitions: Sequence[str]) -> str:
     return hashlib.sha256(b"\n".join(sorted(name.encode() for name in partitions))).hexdigest()[:16]
+
+
+def count_of(worker_id: str) -> str:
+    """Returns the count in a worker's id. It is empty for a list of names, and for releases before 0.18.0."""
+    return worker_id.partition("-of-")[2]
 
 
 @dataclass
@@ -58,6 +74,8 @@ class Share:
     # Runs from the pass that saw the lease end under its work.
     ended: Stopwatch | None = None
     is_stuck: bool = False
+    # The new watch that must show no other count before the work starts.
+    check: Feed | None = None
 
 
 class PartitionWorker:
@@ -69,15 +87,18 @@ class PartitionWorker:
     def __init__(
         self,
         group: str,
-        partitions: list[str],
+        partitions: Partitions,
         lock: Callable[..., BaseLock[Any]],
         watch: Callable[[str], Feed],
         closing: Future[None],
         on_error: Callable[[Exception, str], object] | None,
     ) -> None:
-        self._partitions = partitions
-        self._digest = digest_of(partitions)
-        self._id = secrets.token_hex(8)
+        self._group = group
+        self._partitions = partitions.names
+        self._digest = digest_of(partitions.names)
+        self._id = secrets.token_hex(8) + (f"-of-{len(partitions.names)}" if partitions.is_count else "")
+        self._count = count_of(self._id)
+        self._has_warned = False
         self._partition_prefix, self._worker_prefix = f"{group}/partition/", f"{group}/partition-worker/"
         self._lock = lock
         self._closing = closing
@@ -98,7 +119,8 @@ class PartitionWorker:
         # See `LeaseState.blocked_for`.
         self.blocked_for: Callable[[], float] = lambda: 0
         # This prefix covers both the partition locks and the membership locks.
-        self._feed = watch(f"{group}/partition")
+        self._watch = partial(watch, f"{group}/partition")
+        self._feed = self._watch()
 
     @property
     def is_active(self) -> bool:
@@ -109,7 +131,8 @@ class PartitionWorker:
         return random.uniform(0.1, 0.3)
 
     def make_pass(self) -> list[tuple[str, LeaseState]]:
-        """Returns the partitions that have been granted since the last pass."""
+        """Returns the partitions whose work is to start now."""
+        granted = []
         try:
             was_complete = self._feed.is_complete
             while isinstance(change := self._feed.next(), NameState):
@@ -117,10 +140,10 @@ class PartitionWorker:
             self._collect()
             self._update_membership(is_current=was_complete and self._feed.is_complete)
             self._balance()
+            granted = [(name, share) for name, share in self._shares.items() if self._may_start(share)]
         except HoldfastError as error:
             if not self._closing.done():
                 self.fail(error)
-        granted = [(name, s) for name, s in self._shares.items() if s.state.is_granted and not s.is_started]
         for _, share in granted:
             share.is_started = share.state.has_work = True
         return [(name, share.state) for name, share in granted]
@@ -154,6 +177,34 @@ class PartitionWorker:
     @property
     def _is_stuck(self) -> bool:
         return any(share.is_stuck for share in self._shares.values())
+
+    @property
+    def _must_check(self) -> bool:
+        """Whether workers with another count may have started, since no working partition keeps them out."""
+        return bool(self._count) and not any(s.is_started and s.state.remaining() > 0 for s in self._shares.values())
+
+    def _may_start(self, share: Share) -> bool:
+        """The main watch can lag, but a new one reads the store. So of two workers that start, one sees the other."""
+        if share.is_started or not share.state.is_granted or share.state.given_up.done():
+            return False
+        if share.check is None:
+            if not self._must_check:
+                return True
+            share.check = self._watch()
+            share.state.ended.add_done_callback(share.check.stop)
+        was_complete = share.check.is_complete
+        while isinstance(change := share.check.next(), NameState):
+            if change.holder and change.name.startswith(self._partition_prefix) and self._is_rival(change.holder.value):
+                share.state.give_up()
+                return False
+        if is_clear := was_complete and share.check.is_complete:
+            share.check.stop()
+        return is_clear
+
+    def _is_rival(self, worker_id: str) -> bool:
+        """Whether this worker was given a count, and the other is not known to have the same partitions."""
+        membership = self._workers.get(worker_id)
+        return self._count not in ("", count_of(worker_id)) and not (membership and membership.value == self._digest)
 
     def _update_membership(self, *, is_current: bool) -> None:
         if self._membership and self._membership.ended.done():
@@ -222,7 +273,9 @@ class PartitionWorker:
         for share in sorted(active, key=lambda share: share.is_started)[: max(0, len(active) - due)]:
             self._give_up(share)
         requests = sum(not share.state.is_granted for share in active)
-        if (wanted := min(due - len(active), MAX_REQUESTS - requests)) > 0 and not self._is_pausing():
+        wanted = min(due - len(active), 1 - len(active) if self._must_check else MAX_REQUESTS - requests)
+        rivals = filter(self._is_rival, self._owners.values())
+        if wanted > 0 and not self._is_pausing() and not self._waits_for(next(rivals, None)):
             free = [name for name in self._partitions if name not in self._shares and name not in self._owners]
             # Random choices keep the workers from all asking for the same partitions.
             for name in random.sample(free, min(wanted, len(free))):
@@ -231,7 +284,16 @@ class PartitionWorker:
 
     def _due(self) -> int | None:
         """Returns how many partitions this worker should have, or `None` while it is not seen as a member."""
-        order, count = sorted(self._workers, key=lambda id: (self._workers[id].token, id)), len(self._partitions)
+        members, count = sorted(self._workers, key=lambda id: (self._workers[id].token, id)), len(self._partitions)
+        # Members without a count never wait, so they go first. Without them, the oldest member does.
+        first = {self._workers[id].value: id for id in [id for id in members if not count_of(id)] or members[:1]}
+
+        def ahead_of(worker_id: str, digest: str) -> str | None:
+            return next((id for other, id in first.items() if other != digest), None) if count_of(worker_id) else None
+
+        if self._waits_for(ahead_of(self._id, self._digest)):
+            return 0
+        order = [id for id in members if not ahead_of(id, self._workers[id].value)]
         if order != self._order:
             self._order, self._ordered = order, Stopwatch()
         # A stuck worker has left the group. It takes partitions only if no member is there to take them.
@@ -246,6 +308,13 @@ class PartitionWorker:
             count = sum(self._owners.get(name) not in others for name in self._partitions)
         # An even split, in which the first members in the order get the remainder.
         return max(0, math.ceil((count - order.index(self._id)) / len(order)))
+
+    def _waits_for(self, worker_id: str | None) -> bool:
+        """Whether there is a worker to wait for. Logs the first one."""
+        if worker_id is not None and not self._has_warned:
+            self._has_warned = True
+            warn(WAITING.format(self._group, self._count, worker_id))
+        return worker_id is not None
 
     def _is_pausing(self) -> bool:
         return self._outage is not None and self._outage.elapsed < OUTAGE_PAUSE

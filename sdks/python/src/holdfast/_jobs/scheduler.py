@@ -20,7 +20,7 @@ from .._runtime.clock import Duration, Stopwatch, milliseconds
 from .._runtime.future import Future
 from .._runtime.loop import log, warn
 from ..v1.schedule_service_pb2 import DeclareJobRequest
-from .catch_up import CatchUp, CatchUpCall, JobHost
+from .catch_up import CatchUp, CatchUpCall, JobHost, require_choice
 from .cron import refuse_ambiguous
 from .declaration import keep_declared
 from .schedule import CLOCK_CHECK_INTERVAL, EPOCH, MILLISECOND, Job, Schedule, Tick, explaining_tolerance
@@ -59,15 +59,11 @@ class Scheduler:
             if not (cron and time_zone and isinstance(cron, str) and isinstance(time_zone, str)):
                 raise ValueError("invalid schedule: give `every`, or `cron` and a `time_zone` such as 'Europe/Berlin'")
             refuse_ambiguous(cron)
-            if catch_up is None:
-                raise ValueError(
-                    "invalid catch_up: with `cron`, give holdfast.CatchUp(within=..., since=...) to run a missed tick "
-                    "late, or False if a tick may be lost while no replica runs"
-                )
         elif cron is not None or time_zone is not None:
             raise ValueError("invalid schedule: `every` takes neither `cron` nor `time_zone`")
         elif not MIN_INTERVAL_MS <= every_ms <= MAX_INTERVAL_MS:
             raise ValueError("invalid every: give from 0.1 s to 366 days")
+        require_choice(catch_up, cron=cron, every_ms=every_ms)
         if on_error is not None and not _is_handler(on_error):
             raise TypeError("invalid on_error: give a function that is not async")
         catch_up = None if catch_up is False else catch_up

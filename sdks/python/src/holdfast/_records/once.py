@@ -6,6 +6,7 @@ work, and records the outcome, which later calls replay. An attempt that crashes
 
 import contextlib
 import inspect
+import math
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from types import FunctionType
@@ -23,7 +24,7 @@ from .._errors import (
 )
 from .._locks.lease import BaseLease, LeaseState, RecordedRun
 from .._locks.sequencer import is_sequencer
-from .._runtime.clock import monotonic
+from .._runtime.clock import Duration, monotonic, seconds
 from .._runtime.future import Future
 from .._runtime.loop import warn
 from ..v1 import idempotency_service_pb2 as pb
@@ -33,6 +34,8 @@ MAX_RESULT_BYTES = 60 * 1024
 MAX_FAILURE_BYTES = 56 * 1024
 MAX_MESSAGE_BYTES = 3900
 MAX_MISSING_BYTES = 900
+# A thousand years, the longest period that a server accepts.
+FOREVER_MS = 365_000 * 86_400_000
 FINISHED = (pb.Intent.STATE_DONE, pb.Intent.STATE_FAILED)
 STOPPED_EARLY = "was told to stop, and may have ended early"
 
@@ -87,7 +90,13 @@ class OnceCall:
     """One call of `once`, from the first lookup to the answer."""
 
     def __init__(
-        self, host: Host, key: str, work: Callable[[Any], Any], fingerprint: object, if_unknown: object
+        self,
+        host: Host,
+        key: str,
+        work: Callable[[Any], Any],
+        fingerprint: object,
+        if_unknown: object,
+        keep: Duration | None,
     ) -> None:
         if not callable(work):
             raise TypeError("invalid work: give a function that takes the attempt")
@@ -99,6 +108,9 @@ class OnceCall:
                 raise TypeError("invalid work: the function must take one argument, the attempt") from None
         if not callable(if_unknown) and if_unknown not in ("fail", "retry"):
             raise ValueError("invalid if_unknown: give 'fail', 'retry' or a function")
+        if keep is not None and (isinstance(keep, bool) or not seconds(keep) >= 1):
+            raise ValueError("invalid keep: give at least 1 second, a timedelta, or math.inf to keep the key for ever")
+        self._keep_ms = None if keep is None else math.ceil(min(seconds(keep) * 1000, FOREVER_MS))
         self.key = stored_key(key)
         self.get_request = pb.GetRequest(namespace=host.namespace, key=self.key)
         self._given_key = key
@@ -224,9 +236,15 @@ class OnceCall:
 
     async def _begin(self, *, take_over: bool) -> pb.Intent:
         request = pb.BeginRequest(
-            attempt=self._id, fingerprint=self._fingerprint, client_name=self._host.name, take_over=take_over
+            attempt=self._id,
+            fingerprint=self._fingerprint,
+            client_name=self._host.name,
+            take_over=take_over,
+            keep_ms=self._keep_ms,
         )
         record = self._check((await self._call(request)).intent)
+        if self._keep_ms and record.state == pb.Intent.STATE_NEW and not record.keep_ms:
+            raise HoldfastError(f"keep not supported: the server would let {self.key} expire; upgrade the server")
         # The store compares fingerprints as text, so begin again with the one that `_check` has adopted.
         return record if record.fingerprint == request.fingerprint else await self._begin(take_over=take_over)
 
