@@ -36,6 +36,7 @@ const ERROR_DETAIL = {
 const REQUIRED = {
   AcquireRequest: ['key'],
   ExtendRequest: ['key'],
+  MoveRequest: ['key', 'newKey', 'token'],
   ReleaseRequest: ['key'],
   NamedPermit: ['name'],
   GetHoldersRequest: ['name'],

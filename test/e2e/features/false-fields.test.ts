@@ -46,6 +46,7 @@ const REQUESTS: Readonly<Record<string, (own: Own) => readonly object[]>> = {
     return [{ ...exclusive, ...times, clientName: 'a', value: 'a', reportWaiting: true }, ...others];
   },
   Extend: (own) => locks(own).map((lock) => ({ ...lock, ttlMs: 60_000 })),
+  Move: (own) => locks(own).map((lock) => ({ ...lock, ttlMs: 60_000, newKey: randomUUID(), token: own.attempt.token })),
   Release: (own) => locks(own).map((lock) => ({ ...lock, lost: true })),
   BatchLocks: (own) => [{ extensions: [{ ...locks(own)[0], ttlMs: 60_000 }], releases: [locks(own)[2]] }],
   GetHolders: (own) => [resource(own)],

@@ -162,6 +162,34 @@ export interface ExtendResponse {
   token?: bigint | undefined;
 }
 
+/** Identifies the lock to move, and its new key. */
+export interface MoveRequest {
+  /** As in `AcquireRequest`. */
+  names: string[];
+  /** As in `AcquireRequest`. */
+  namespace: string;
+  /** The key that holds the lock. */
+  key: string;
+  /** As in `ExtendRequest`. */
+  ttlMs: bigint;
+  /** As in `AcquireRequest`. */
+  sharedNames: string[];
+  /** As in `AcquireRequest`. */
+  permit?:
+    | NamedPermit
+    | undefined;
+  /** A key that the caller has generated for this move, as random as any other. */
+  newKey: string;
+  /** The fencing token of the grant, which the lock keeps. A lease with another token is not moved. */
+  token: bigint;
+}
+
+/** The new key holds the lock, and the old key holds nothing. */
+export interface MoveResponse {
+  /** The lock is valid for this many milliseconds from the moment this call was *sent*. */
+  validMs: bigint;
+}
+
 /** Identifies the lock to release. */
 export interface ReleaseRequest {
   /** As in `AcquireRequest`. */
@@ -1220,6 +1248,211 @@ export const ExtendResponse: MessageFns<ExtendResponse> = {
     message.validMs = (object.validMs !== undefined && object.validMs !== null) ? BigInt(object.validMs) : 0n;
     message.revokeRequested = object.revokeRequested ?? undefined;
     message.token = (object.token !== undefined && object.token !== null) ? BigInt(object.token) : undefined;
+    return message;
+  },
+};
+
+function createBaseMoveRequest(): MoveRequest {
+  return { names: [], namespace: "", key: "", ttlMs: 0n, sharedNames: [], permit: undefined, newKey: "", token: 0n };
+}
+
+export const MoveRequest: MessageFns<MoveRequest> = {
+  encode(message: MoveRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.names) {
+      writer.uint32(10).string(v!);
+    }
+    if (message.namespace !== "") {
+      writer.uint32(18).string(message.namespace);
+    }
+    if (message.key !== "") {
+      writer.uint32(26).string(message.key);
+    }
+    if (message.ttlMs !== 0n) {
+      if (BigInt.asUintN(64, message.ttlMs) !== message.ttlMs) {
+        throw new globalThis.Error("value provided for field message.ttlMs of type uint64 too large");
+      }
+      writer.uint32(32).uint64(message.ttlMs);
+    }
+    for (const v of message.sharedNames) {
+      writer.uint32(42).string(v!);
+    }
+    if (message.permit !== undefined) {
+      NamedPermit.encode(message.permit, writer.uint32(50).fork()).join();
+    }
+    if (message.newKey !== "") {
+      writer.uint32(58).string(message.newKey);
+    }
+    if (message.token !== 0n) {
+      if (BigInt.asUintN(64, message.token) !== message.token) {
+        throw new globalThis.Error("value provided for field message.token of type uint64 too large");
+      }
+      writer.uint32(64).uint64(message.token);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): MoveRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseMoveRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.names.push(reader.string());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.namespace = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.key = reader.string();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.ttlMs = reader.uint64() as bigint;
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.sharedNames.push(reader.string());
+            continue;
+          }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.permit = NamedPermit.decode(reader, reader.uint32());
+            continue;
+          }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.newKey = reader.string();
+            continue;
+          }
+          case 8: {
+            if (tag !== 64) {
+              break;
+            }
+
+            message.token = reader.uint64() as bigint;
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<MoveRequest>): MoveRequest {
+    return MoveRequest.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<MoveRequest>): MoveRequest {
+    const message = createBaseMoveRequest();
+    message.names = object.names?.map((e) => e) || [];
+    message.namespace = object.namespace ?? "";
+    message.key = object.key ?? "";
+    message.ttlMs = (object.ttlMs !== undefined && object.ttlMs !== null) ? BigInt(object.ttlMs) : 0n;
+    message.sharedNames = object.sharedNames?.map((e) => e) || [];
+    message.permit = (object.permit !== undefined && object.permit !== null)
+      ? NamedPermit.fromPartial(object.permit)
+      : undefined;
+    message.newKey = object.newKey ?? "";
+    message.token = (object.token !== undefined && object.token !== null) ? BigInt(object.token) : 0n;
+    return message;
+  },
+};
+
+function createBaseMoveResponse(): MoveResponse {
+  return { validMs: 0n };
+}
+
+export const MoveResponse: MessageFns<MoveResponse> = {
+  encode(message: MoveResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.validMs !== 0n) {
+      if (BigInt.asUintN(64, message.validMs) !== message.validMs) {
+        throw new globalThis.Error("value provided for field message.validMs of type uint64 too large");
+      }
+      writer.uint32(8).uint64(message.validMs);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): MoveResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseMoveResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.validMs = reader.uint64() as bigint;
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<MoveResponse>): MoveResponse {
+    return MoveResponse.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<MoveResponse>): MoveResponse {
+    const message = createBaseMoveResponse();
+    message.validMs = (object.validMs !== undefined && object.validMs !== null) ? BigInt(object.validMs) : 0n;
     return message;
   },
 };
@@ -2812,6 +3045,21 @@ export const LockServiceService = {
     responseDeserialize: (value: Buffer): ExtendResponse => ExtendResponse.decode(value),
   },
   /**
+   * Moves a lock to a new key and restarts its TTL, so that only one of the callers who know the key holds the lock.
+   * The others fail with FAILED_PRECONDITION (LEASE_LOST), as do all callers if the lock is revoked, or while grants
+   * are paused. Repeat the call with the same two keys. After giving up or failing, release the new key. Use that key
+   * only for `Extend`, `Move` and `Release`. A server before 0.18.0 answers UNIMPLEMENTED. Exempt from the rate limit.
+   */
+  move: {
+    path: "/holdfast.v1.LockService/Move" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: MoveRequest): Buffer => Buffer.from(MoveRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): MoveRequest => MoveRequest.decode(value),
+    responseSerialize: (value: MoveResponse): Buffer => Buffer.from(MoveResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): MoveResponse => MoveResponse.decode(value),
+  },
+  /**
    * Releases a lock or cancels the wait for it. For two minutes, a late `Acquire` with this key is refused at every
    * replica. Exempt from the rate limit.
    */
@@ -2883,6 +3131,13 @@ export interface LockServiceServer extends UntypedServiceImplementation {
    */
   extend: handleUnaryCall<ExtendRequest, ExtendResponse>;
   /**
+   * Moves a lock to a new key and restarts its TTL, so that only one of the callers who know the key holds the lock.
+   * The others fail with FAILED_PRECONDITION (LEASE_LOST), as do all callers if the lock is revoked, or while grants
+   * are paused. Repeat the call with the same two keys. After giving up or failing, release the new key. Use that key
+   * only for `Extend`, `Move` and `Release`. A server before 0.18.0 answers UNIMPLEMENTED. Exempt from the rate limit.
+   */
+  move: handleUnaryCall<MoveRequest, MoveResponse>;
+  /**
    * Releases a lock or cancels the wait for it. For two minutes, a late `Acquire` with this key is refused at every
    * replica. Exempt from the rate limit.
    */
@@ -2948,6 +3203,24 @@ export interface LockServiceClient extends Client {
     metadata: Metadata,
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: ExtendResponse) => void,
+  ): ClientUnaryCall;
+  /**
+   * Moves a lock to a new key and restarts its TTL, so that only one of the callers who know the key holds the lock.
+   * The others fail with FAILED_PRECONDITION (LEASE_LOST), as do all callers if the lock is revoked, or while grants
+   * are paused. Repeat the call with the same two keys. After giving up or failing, release the new key. Use that key
+   * only for `Extend`, `Move` and `Release`. A server before 0.18.0 answers UNIMPLEMENTED. Exempt from the rate limit.
+   */
+  move(request: MoveRequest, callback: (error: ServiceError | null, response: MoveResponse) => void): ClientUnaryCall;
+  move(
+    request: MoveRequest,
+    metadata: Metadata,
+    callback: (error: ServiceError | null, response: MoveResponse) => void,
+  ): ClientUnaryCall;
+  move(
+    request: MoveRequest,
+    metadata: Metadata,
+    options: Partial<CallOptions>,
+    callback: (error: ServiceError | null, response: MoveResponse) => void,
   ): ClientUnaryCall;
   /**
    * Releases a lock or cancels the wait for it. For two minutes, a late `Acquire` with this key is refused at every

@@ -71,7 +71,7 @@ func (x ReleaseResponse_Outcome) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ReleaseResponse_Outcome.Descriptor instead.
 func (ReleaseResponse_Outcome) EnumDescriptor() ([]byte, []int) {
-	return file_holdfast_v1_lock_service_proto_rawDescGZIP(), []int{8, 0}
+	return file_holdfast_v1_lock_service_proto_rawDescGZIP(), []int{10, 0}
 }
 
 // The state of the holder's session.
@@ -132,7 +132,7 @@ func (x HeldLease_SessionState) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use HeldLease_SessionState.Descriptor instead.
 func (HeldLease_SessionState) EnumDescriptor() ([]byte, []int) {
-	return file_holdfast_v1_lock_service_proto_rawDescGZIP(), []int{23, 0}
+	return file_holdfast_v1_lock_service_proto_rawDescGZIP(), []int{25, 0}
 }
 
 // Acquires one or more resources: all or none.
@@ -725,6 +725,161 @@ func (x *ExtendResponse) GetToken() uint64 {
 	return 0
 }
 
+// Identifies the lock to move, and its new key.
+type MoveRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// As in `AcquireRequest`.
+	Names []string `protobuf:"bytes,1,rep,name=names,proto3" json:"names,omitempty"`
+	// As in `AcquireRequest`.
+	Namespace string `protobuf:"bytes,2,opt,name=namespace,proto3" json:"namespace,omitempty"`
+	// The key that holds the lock.
+	Key string `protobuf:"bytes,3,opt,name=key,proto3" json:"key,omitempty"`
+	// As in `ExtendRequest`.
+	TtlMs uint64 `protobuf:"varint,4,opt,name=ttl_ms,json=ttlMs,proto3" json:"ttl_ms,omitempty"`
+	// As in `AcquireRequest`.
+	SharedNames []string `protobuf:"bytes,5,rep,name=shared_names,json=sharedNames,proto3" json:"shared_names,omitempty"`
+	// As in `AcquireRequest`.
+	Permit *NamedPermit `protobuf:"bytes,6,opt,name=permit,proto3" json:"permit,omitempty"`
+	// A key that the caller has generated for this move, as random as any other.
+	NewKey string `protobuf:"bytes,7,opt,name=new_key,json=newKey,proto3" json:"new_key,omitempty"`
+	// The fencing token of the grant, which the lock keeps. A lease with another token is not moved.
+	Token         uint64 `protobuf:"varint,8,opt,name=token,proto3" json:"token,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MoveRequest) Reset() {
+	*x = MoveRequest{}
+	mi := &file_holdfast_v1_lock_service_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MoveRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MoveRequest) ProtoMessage() {}
+
+func (x *MoveRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_lock_service_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MoveRequest.ProtoReflect.Descriptor instead.
+func (*MoveRequest) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_lock_service_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *MoveRequest) GetNames() []string {
+	if x != nil {
+		return x.Names
+	}
+	return nil
+}
+
+func (x *MoveRequest) GetNamespace() string {
+	if x != nil {
+		return x.Namespace
+	}
+	return ""
+}
+
+func (x *MoveRequest) GetKey() string {
+	if x != nil {
+		return x.Key
+	}
+	return ""
+}
+
+func (x *MoveRequest) GetTtlMs() uint64 {
+	if x != nil {
+		return x.TtlMs
+	}
+	return 0
+}
+
+func (x *MoveRequest) GetSharedNames() []string {
+	if x != nil {
+		return x.SharedNames
+	}
+	return nil
+}
+
+func (x *MoveRequest) GetPermit() *NamedPermit {
+	if x != nil {
+		return x.Permit
+	}
+	return nil
+}
+
+func (x *MoveRequest) GetNewKey() string {
+	if x != nil {
+		return x.NewKey
+	}
+	return ""
+}
+
+func (x *MoveRequest) GetToken() uint64 {
+	if x != nil {
+		return x.Token
+	}
+	return 0
+}
+
+// The new key holds the lock, and the old key holds nothing.
+type MoveResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The lock is valid for this many milliseconds from the moment this call was *sent*.
+	ValidMs       uint64 `protobuf:"varint,1,opt,name=valid_ms,json=validMs,proto3" json:"valid_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MoveResponse) Reset() {
+	*x = MoveResponse{}
+	mi := &file_holdfast_v1_lock_service_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MoveResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MoveResponse) ProtoMessage() {}
+
+func (x *MoveResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_lock_service_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MoveResponse.ProtoReflect.Descriptor instead.
+func (*MoveResponse) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_lock_service_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *MoveResponse) GetValidMs() uint64 {
+	if x != nil {
+		return x.ValidMs
+	}
+	return 0
+}
+
 // Identifies the lock to release.
 type ReleaseRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -746,7 +901,7 @@ type ReleaseRequest struct {
 
 func (x *ReleaseRequest) Reset() {
 	*x = ReleaseRequest{}
-	mi := &file_holdfast_v1_lock_service_proto_msgTypes[7]
+	mi := &file_holdfast_v1_lock_service_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -758,7 +913,7 @@ func (x *ReleaseRequest) String() string {
 func (*ReleaseRequest) ProtoMessage() {}
 
 func (x *ReleaseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_lock_service_proto_msgTypes[7]
+	mi := &file_holdfast_v1_lock_service_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -771,7 +926,7 @@ func (x *ReleaseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseRequest.ProtoReflect.Descriptor instead.
 func (*ReleaseRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_lock_service_proto_rawDescGZIP(), []int{7}
+	return file_holdfast_v1_lock_service_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ReleaseRequest) GetNames() []string {
@@ -827,7 +982,7 @@ type ReleaseResponse struct {
 
 func (x *ReleaseResponse) Reset() {
 	*x = ReleaseResponse{}
-	mi := &file_holdfast_v1_lock_service_proto_msgTypes[8]
+	mi := &file_holdfast_v1_lock_service_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -839,7 +994,7 @@ func (x *ReleaseResponse) String() string {
 func (*ReleaseResponse) ProtoMessage() {}
 
 func (x *ReleaseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_lock_service_proto_msgTypes[8]
+	mi := &file_holdfast_v1_lock_service_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -852,7 +1007,7 @@ func (x *ReleaseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseResponse.ProtoReflect.Descriptor instead.
 func (*ReleaseResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_lock_service_proto_rawDescGZIP(), []int{8}
+	return file_holdfast_v1_lock_service_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ReleaseResponse) GetOutcome() ReleaseResponse_Outcome {
@@ -875,7 +1030,7 @@ type BatchLocksRequest struct {
 
 func (x *BatchLocksRequest) Reset() {
 	*x = BatchLocksRequest{}
-	mi := &file_holdfast_v1_lock_service_proto_msgTypes[9]
+	mi := &file_holdfast_v1_lock_service_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -887,7 +1042,7 @@ func (x *BatchLocksRequest) String() string {
 func (*BatchLocksRequest) ProtoMessage() {}
 
 func (x *BatchLocksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_lock_service_proto_msgTypes[9]
+	mi := &file_holdfast_v1_lock_service_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -900,7 +1055,7 @@ func (x *BatchLocksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchLocksRequest.ProtoReflect.Descriptor instead.
 func (*BatchLocksRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_lock_service_proto_rawDescGZIP(), []int{9}
+	return file_holdfast_v1_lock_service_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *BatchLocksRequest) GetExtensions() []*ExtendRequest {
@@ -930,7 +1085,7 @@ type BatchLocksResponse struct {
 
 func (x *BatchLocksResponse) Reset() {
 	*x = BatchLocksResponse{}
-	mi := &file_holdfast_v1_lock_service_proto_msgTypes[10]
+	mi := &file_holdfast_v1_lock_service_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -942,7 +1097,7 @@ func (x *BatchLocksResponse) String() string {
 func (*BatchLocksResponse) ProtoMessage() {}
 
 func (x *BatchLocksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_lock_service_proto_msgTypes[10]
+	mi := &file_holdfast_v1_lock_service_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -955,7 +1110,7 @@ func (x *BatchLocksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchLocksResponse.ProtoReflect.Descriptor instead.
 func (*BatchLocksResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_lock_service_proto_rawDescGZIP(), []int{10}
+	return file_holdfast_v1_lock_service_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *BatchLocksResponse) GetExtensions() []*ExtendResult {
@@ -985,7 +1140,7 @@ type ExtendResult struct {
 
 func (x *ExtendResult) Reset() {
 	*x = ExtendResult{}
-	mi := &file_holdfast_v1_lock_service_proto_msgTypes[11]
+	mi := &file_holdfast_v1_lock_service_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -997,7 +1152,7 @@ func (x *ExtendResult) String() string {
 func (*ExtendResult) ProtoMessage() {}
 
 func (x *ExtendResult) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_lock_service_proto_msgTypes[11]
+	mi := &file_holdfast_v1_lock_service_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1010,7 +1165,7 @@ func (x *ExtendResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExtendResult.ProtoReflect.Descriptor instead.
 func (*ExtendResult) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_lock_service_proto_rawDescGZIP(), []int{11}
+	return file_holdfast_v1_lock_service_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ExtendResult) GetResponse() *ExtendResponse {
@@ -1040,7 +1195,7 @@ type ReleaseResult struct {
 
 func (x *ReleaseResult) Reset() {
 	*x = ReleaseResult{}
-	mi := &file_holdfast_v1_lock_service_proto_msgTypes[12]
+	mi := &file_holdfast_v1_lock_service_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1052,7 +1207,7 @@ func (x *ReleaseResult) String() string {
 func (*ReleaseResult) ProtoMessage() {}
 
 func (x *ReleaseResult) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_lock_service_proto_msgTypes[12]
+	mi := &file_holdfast_v1_lock_service_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1065,7 +1220,7 @@ func (x *ReleaseResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseResult.ProtoReflect.Descriptor instead.
 func (*ReleaseResult) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_lock_service_proto_rawDescGZIP(), []int{12}
+	return file_holdfast_v1_lock_service_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ReleaseResult) GetResponse() *ReleaseResponse {
@@ -1095,7 +1250,7 @@ type EntryError struct {
 
 func (x *EntryError) Reset() {
 	*x = EntryError{}
-	mi := &file_holdfast_v1_lock_service_proto_msgTypes[13]
+	mi := &file_holdfast_v1_lock_service_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1107,7 +1262,7 @@ func (x *EntryError) String() string {
 func (*EntryError) ProtoMessage() {}
 
 func (x *EntryError) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_lock_service_proto_msgTypes[13]
+	mi := &file_holdfast_v1_lock_service_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1120,7 +1275,7 @@ func (x *EntryError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EntryError.ProtoReflect.Descriptor instead.
 func (*EntryError) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_lock_service_proto_rawDescGZIP(), []int{13}
+	return file_holdfast_v1_lock_service_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *EntryError) GetReason() string {
@@ -1150,7 +1305,7 @@ type GetHoldersRequest struct {
 
 func (x *GetHoldersRequest) Reset() {
 	*x = GetHoldersRequest{}
-	mi := &file_holdfast_v1_lock_service_proto_msgTypes[14]
+	mi := &file_holdfast_v1_lock_service_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1162,7 +1317,7 @@ func (x *GetHoldersRequest) String() string {
 func (*GetHoldersRequest) ProtoMessage() {}
 
 func (x *GetHoldersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_lock_service_proto_msgTypes[14]
+	mi := &file_holdfast_v1_lock_service_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1175,7 +1330,7 @@ func (x *GetHoldersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetHoldersRequest.ProtoReflect.Descriptor instead.
 func (*GetHoldersRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_lock_service_proto_rawDescGZIP(), []int{14}
+	return file_holdfast_v1_lock_service_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *GetHoldersRequest) GetNamespace() string {
@@ -1205,7 +1360,7 @@ type GetHoldersResponse struct {
 
 func (x *GetHoldersResponse) Reset() {
 	*x = GetHoldersResponse{}
-	mi := &file_holdfast_v1_lock_service_proto_msgTypes[15]
+	mi := &file_holdfast_v1_lock_service_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1217,7 +1372,7 @@ func (x *GetHoldersResponse) String() string {
 func (*GetHoldersResponse) ProtoMessage() {}
 
 func (x *GetHoldersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_lock_service_proto_msgTypes[15]
+	mi := &file_holdfast_v1_lock_service_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1230,7 +1385,7 @@ func (x *GetHoldersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetHoldersResponse.ProtoReflect.Descriptor instead.
 func (*GetHoldersResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_lock_service_proto_rawDescGZIP(), []int{15}
+	return file_holdfast_v1_lock_service_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *GetHoldersResponse) GetHolders() []*CurrentHolder {
@@ -1274,7 +1429,7 @@ type CurrentHolder struct {
 
 func (x *CurrentHolder) Reset() {
 	*x = CurrentHolder{}
-	mi := &file_holdfast_v1_lock_service_proto_msgTypes[16]
+	mi := &file_holdfast_v1_lock_service_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1286,7 +1441,7 @@ func (x *CurrentHolder) String() string {
 func (*CurrentHolder) ProtoMessage() {}
 
 func (x *CurrentHolder) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_lock_service_proto_msgTypes[16]
+	mi := &file_holdfast_v1_lock_service_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1299,7 +1454,7 @@ func (x *CurrentHolder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CurrentHolder.ProtoReflect.Descriptor instead.
 func (*CurrentHolder) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_lock_service_proto_rawDescGZIP(), []int{16}
+	return file_holdfast_v1_lock_service_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *CurrentHolder) GetClientName() string {
@@ -1395,7 +1550,7 @@ type WatchRequest struct {
 
 func (x *WatchRequest) Reset() {
 	*x = WatchRequest{}
-	mi := &file_holdfast_v1_lock_service_proto_msgTypes[17]
+	mi := &file_holdfast_v1_lock_service_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1407,7 +1562,7 @@ func (x *WatchRequest) String() string {
 func (*WatchRequest) ProtoMessage() {}
 
 func (x *WatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_lock_service_proto_msgTypes[17]
+	mi := &file_holdfast_v1_lock_service_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1420,7 +1575,7 @@ func (x *WatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRequest.ProtoReflect.Descriptor instead.
 func (*WatchRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_lock_service_proto_rawDescGZIP(), []int{17}
+	return file_holdfast_v1_lock_service_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *WatchRequest) GetNamespace() string {
@@ -1516,7 +1671,7 @@ type WatchedLeases struct {
 
 func (x *WatchedLeases) Reset() {
 	*x = WatchedLeases{}
-	mi := &file_holdfast_v1_lock_service_proto_msgTypes[18]
+	mi := &file_holdfast_v1_lock_service_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1528,7 +1683,7 @@ func (x *WatchedLeases) String() string {
 func (*WatchedLeases) ProtoMessage() {}
 
 func (x *WatchedLeases) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_lock_service_proto_msgTypes[18]
+	mi := &file_holdfast_v1_lock_service_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1541,7 +1696,7 @@ func (x *WatchedLeases) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchedLeases.ProtoReflect.Descriptor instead.
 func (*WatchedLeases) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_lock_service_proto_rawDescGZIP(), []int{18}
+	return file_holdfast_v1_lock_service_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *WatchedLeases) GetNamePrefix() string {
@@ -1576,7 +1731,7 @@ type WatchResponse struct {
 
 func (x *WatchResponse) Reset() {
 	*x = WatchResponse{}
-	mi := &file_holdfast_v1_lock_service_proto_msgTypes[19]
+	mi := &file_holdfast_v1_lock_service_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1588,7 +1743,7 @@ func (x *WatchResponse) String() string {
 func (*WatchResponse) ProtoMessage() {}
 
 func (x *WatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_lock_service_proto_msgTypes[19]
+	mi := &file_holdfast_v1_lock_service_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1601,7 +1756,7 @@ func (x *WatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchResponse.ProtoReflect.Descriptor instead.
 func (*WatchResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_lock_service_proto_rawDescGZIP(), []int{19}
+	return file_holdfast_v1_lock_service_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *WatchResponse) GetNames() []*WatchedName {
@@ -1655,7 +1810,7 @@ type WatchedPart struct {
 
 func (x *WatchedPart) Reset() {
 	*x = WatchedPart{}
-	mi := &file_holdfast_v1_lock_service_proto_msgTypes[20]
+	mi := &file_holdfast_v1_lock_service_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1667,7 +1822,7 @@ func (x *WatchedPart) String() string {
 func (*WatchedPart) ProtoMessage() {}
 
 func (x *WatchedPart) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_lock_service_proto_msgTypes[20]
+	mi := &file_holdfast_v1_lock_service_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1680,7 +1835,7 @@ func (x *WatchedPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchedPart.ProtoReflect.Descriptor instead.
 func (*WatchedPart) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_lock_service_proto_rawDescGZIP(), []int{20}
+	return file_holdfast_v1_lock_service_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *WatchedPart) GetName() string {
@@ -1756,7 +1911,7 @@ type WatchedName struct {
 
 func (x *WatchedName) Reset() {
 	*x = WatchedName{}
-	mi := &file_holdfast_v1_lock_service_proto_msgTypes[21]
+	mi := &file_holdfast_v1_lock_service_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1768,7 +1923,7 @@ func (x *WatchedName) String() string {
 func (*WatchedName) ProtoMessage() {}
 
 func (x *WatchedName) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_lock_service_proto_msgTypes[21]
+	mi := &file_holdfast_v1_lock_service_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1781,7 +1936,7 @@ func (x *WatchedName) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchedName.ProtoReflect.Descriptor instead.
 func (*WatchedName) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_lock_service_proto_rawDescGZIP(), []int{21}
+	return file_holdfast_v1_lock_service_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *WatchedName) GetName() string {
@@ -1829,7 +1984,7 @@ type NameHolder struct {
 
 func (x *NameHolder) Reset() {
 	*x = NameHolder{}
-	mi := &file_holdfast_v1_lock_service_proto_msgTypes[22]
+	mi := &file_holdfast_v1_lock_service_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1841,7 +1996,7 @@ func (x *NameHolder) String() string {
 func (*NameHolder) ProtoMessage() {}
 
 func (x *NameHolder) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_lock_service_proto_msgTypes[22]
+	mi := &file_holdfast_v1_lock_service_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1854,7 +2009,7 @@ func (x *NameHolder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NameHolder.ProtoReflect.Descriptor instead.
 func (*NameHolder) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_lock_service_proto_rawDescGZIP(), []int{22}
+	return file_holdfast_v1_lock_service_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *NameHolder) GetClientName() string {
@@ -1910,7 +2065,7 @@ type HeldLease struct {
 
 func (x *HeldLease) Reset() {
 	*x = HeldLease{}
-	mi := &file_holdfast_v1_lock_service_proto_msgTypes[23]
+	mi := &file_holdfast_v1_lock_service_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1922,7 +2077,7 @@ func (x *HeldLease) String() string {
 func (*HeldLease) ProtoMessage() {}
 
 func (x *HeldLease) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_lock_service_proto_msgTypes[23]
+	mi := &file_holdfast_v1_lock_service_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1935,7 +2090,7 @@ func (x *HeldLease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeldLease.ProtoReflect.Descriptor instead.
 func (*HeldLease) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_lock_service_proto_rawDescGZIP(), []int{23}
+	return file_holdfast_v1_lock_service_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *HeldLease) GetSessionId() string {
@@ -2043,7 +2198,18 @@ const file_holdfast_v1_lock_service_proto_rawDesc = "" +
 	"\x0eExtendResponse\x12\x19\n" +
 	"\bvalid_ms\x18\x01 \x01(\x04R\avalidMs\x12)\n" +
 	"\x10revoke_requested\x18\x02 \x01(\bR\x0frevokeRequested\x12\x14\n" +
-	"\x05token\x18\x03 \x01(\x04R\x05token\"\xbf\x01\n" +
+	"\x05token\x18\x03 \x01(\x04R\x05token\"\xee\x01\n" +
+	"\vMoveRequest\x12\x14\n" +
+	"\x05names\x18\x01 \x03(\tR\x05names\x12\x1c\n" +
+	"\tnamespace\x18\x02 \x01(\tR\tnamespace\x12\x10\n" +
+	"\x03key\x18\x03 \x01(\tR\x03key\x12\x15\n" +
+	"\x06ttl_ms\x18\x04 \x01(\x04R\x05ttlMs\x12!\n" +
+	"\fshared_names\x18\x05 \x03(\tR\vsharedNames\x120\n" +
+	"\x06permit\x18\x06 \x01(\v2\x18.holdfast.v1.NamedPermitR\x06permit\x12\x17\n" +
+	"\anew_key\x18\a \x01(\tR\x06newKey\x12\x14\n" +
+	"\x05token\x18\b \x01(\x04R\x05token\")\n" +
+	"\fMoveResponse\x12\x19\n" +
+	"\bvalid_ms\x18\x01 \x01(\x04R\avalidMs\"\xbf\x01\n" +
 	"\x0eReleaseRequest\x12\x14\n" +
 	"\x05names\x18\x01 \x03(\tR\x05names\x12\x1c\n" +
 	"\tnamespace\x18\x02 \x01(\tR\tnamespace\x12\x10\n" +
@@ -2146,10 +2312,11 @@ const file_holdfast_v1_lock_service_proto_rawDesc = "" +
 	"\x16SESSION_STATE_ATTACHED\x10\x01\x12\x1a\n" +
 	"\x16SESSION_STATE_DETACHED\x10\x02\x12\x1b\n" +
 	"\x17SESSION_STATE_UNCLAIMED\x10\x03\x12\x16\n" +
-	"\x12SESSION_STATE_KEPT\x10\x042\xbc\x03\n" +
+	"\x12SESSION_STATE_KEPT\x10\x042\xf9\x03\n" +
 	"\vLockService\x12D\n" +
 	"\aAcquire\x12\x1b.holdfast.v1.AcquireRequest\x1a\x1c.holdfast.v1.AcquireResponse\x12A\n" +
-	"\x06Extend\x12\x1a.holdfast.v1.ExtendRequest\x1a\x1b.holdfast.v1.ExtendResponse\x12D\n" +
+	"\x06Extend\x12\x1a.holdfast.v1.ExtendRequest\x1a\x1b.holdfast.v1.ExtendResponse\x12;\n" +
+	"\x04Move\x12\x18.holdfast.v1.MoveRequest\x1a\x19.holdfast.v1.MoveResponse\x12D\n" +
 	"\aRelease\x12\x1b.holdfast.v1.ReleaseRequest\x1a\x1c.holdfast.v1.ReleaseResponse\x12M\n" +
 	"\n" +
 	"BatchLocks\x12\x1e.holdfast.v1.BatchLocksRequest\x1a\x1f.holdfast.v1.BatchLocksResponse\x12M\n" +
@@ -2171,7 +2338,7 @@ func file_holdfast_v1_lock_service_proto_rawDescGZIP() []byte {
 }
 
 var file_holdfast_v1_lock_service_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_holdfast_v1_lock_service_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
+var file_holdfast_v1_lock_service_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
 var file_holdfast_v1_lock_service_proto_goTypes = []any{
 	(ReleaseResponse_Outcome)(0), // 0: holdfast.v1.ReleaseResponse.Outcome
 	(HeldLease_SessionState)(0),  // 1: holdfast.v1.HeldLease.SessionState
@@ -2182,64 +2349,69 @@ var file_holdfast_v1_lock_service_proto_goTypes = []any{
 	(*StillWaiting)(nil),         // 6: holdfast.v1.StillWaiting
 	(*ExtendRequest)(nil),        // 7: holdfast.v1.ExtendRequest
 	(*ExtendResponse)(nil),       // 8: holdfast.v1.ExtendResponse
-	(*ReleaseRequest)(nil),       // 9: holdfast.v1.ReleaseRequest
-	(*ReleaseResponse)(nil),      // 10: holdfast.v1.ReleaseResponse
-	(*BatchLocksRequest)(nil),    // 11: holdfast.v1.BatchLocksRequest
-	(*BatchLocksResponse)(nil),   // 12: holdfast.v1.BatchLocksResponse
-	(*ExtendResult)(nil),         // 13: holdfast.v1.ExtendResult
-	(*ReleaseResult)(nil),        // 14: holdfast.v1.ReleaseResult
-	(*EntryError)(nil),           // 15: holdfast.v1.EntryError
-	(*GetHoldersRequest)(nil),    // 16: holdfast.v1.GetHoldersRequest
-	(*GetHoldersResponse)(nil),   // 17: holdfast.v1.GetHoldersResponse
-	(*CurrentHolder)(nil),        // 18: holdfast.v1.CurrentHolder
-	(*WatchRequest)(nil),         // 19: holdfast.v1.WatchRequest
-	(*WatchedLeases)(nil),        // 20: holdfast.v1.WatchedLeases
-	(*WatchResponse)(nil),        // 21: holdfast.v1.WatchResponse
-	(*WatchedPart)(nil),          // 22: holdfast.v1.WatchedPart
-	(*WatchedName)(nil),          // 23: holdfast.v1.WatchedName
-	(*NameHolder)(nil),           // 24: holdfast.v1.NameHolder
-	(*HeldLease)(nil),            // 25: holdfast.v1.HeldLease
+	(*MoveRequest)(nil),          // 9: holdfast.v1.MoveRequest
+	(*MoveResponse)(nil),         // 10: holdfast.v1.MoveResponse
+	(*ReleaseRequest)(nil),       // 11: holdfast.v1.ReleaseRequest
+	(*ReleaseResponse)(nil),      // 12: holdfast.v1.ReleaseResponse
+	(*BatchLocksRequest)(nil),    // 13: holdfast.v1.BatchLocksRequest
+	(*BatchLocksResponse)(nil),   // 14: holdfast.v1.BatchLocksResponse
+	(*ExtendResult)(nil),         // 15: holdfast.v1.ExtendResult
+	(*ReleaseResult)(nil),        // 16: holdfast.v1.ReleaseResult
+	(*EntryError)(nil),           // 17: holdfast.v1.EntryError
+	(*GetHoldersRequest)(nil),    // 18: holdfast.v1.GetHoldersRequest
+	(*GetHoldersResponse)(nil),   // 19: holdfast.v1.GetHoldersResponse
+	(*CurrentHolder)(nil),        // 20: holdfast.v1.CurrentHolder
+	(*WatchRequest)(nil),         // 21: holdfast.v1.WatchRequest
+	(*WatchedLeases)(nil),        // 22: holdfast.v1.WatchedLeases
+	(*WatchResponse)(nil),        // 23: holdfast.v1.WatchResponse
+	(*WatchedPart)(nil),          // 24: holdfast.v1.WatchedPart
+	(*WatchedName)(nil),          // 25: holdfast.v1.WatchedName
+	(*NameHolder)(nil),           // 26: holdfast.v1.NameHolder
+	(*HeldLease)(nil),            // 27: holdfast.v1.HeldLease
 }
 var file_holdfast_v1_lock_service_proto_depIdxs = []int32{
 	3,  // 0: holdfast.v1.AcquireRequest.permit:type_name -> holdfast.v1.NamedPermit
 	6,  // 1: holdfast.v1.AcquireResponse.waiting:type_name -> holdfast.v1.StillWaiting
 	5,  // 2: holdfast.v1.AcquireResponse.slots:type_name -> holdfast.v1.GrantedSlots
 	3,  // 3: holdfast.v1.ExtendRequest.permit:type_name -> holdfast.v1.NamedPermit
-	3,  // 4: holdfast.v1.ReleaseRequest.permit:type_name -> holdfast.v1.NamedPermit
-	0,  // 5: holdfast.v1.ReleaseResponse.outcome:type_name -> holdfast.v1.ReleaseResponse.Outcome
-	7,  // 6: holdfast.v1.BatchLocksRequest.extensions:type_name -> holdfast.v1.ExtendRequest
-	9,  // 7: holdfast.v1.BatchLocksRequest.releases:type_name -> holdfast.v1.ReleaseRequest
-	13, // 8: holdfast.v1.BatchLocksResponse.extensions:type_name -> holdfast.v1.ExtendResult
-	14, // 9: holdfast.v1.BatchLocksResponse.releases:type_name -> holdfast.v1.ReleaseResult
-	8,  // 10: holdfast.v1.ExtendResult.response:type_name -> holdfast.v1.ExtendResponse
-	15, // 11: holdfast.v1.ExtendResult.error:type_name -> holdfast.v1.EntryError
-	10, // 12: holdfast.v1.ReleaseResult.response:type_name -> holdfast.v1.ReleaseResponse
-	15, // 13: holdfast.v1.ReleaseResult.error:type_name -> holdfast.v1.EntryError
-	18, // 14: holdfast.v1.GetHoldersResponse.holders:type_name -> holdfast.v1.CurrentHolder
-	20, // 15: holdfast.v1.WatchRequest.leases:type_name -> holdfast.v1.WatchedLeases
-	23, // 16: holdfast.v1.WatchResponse.names:type_name -> holdfast.v1.WatchedName
-	22, // 17: holdfast.v1.WatchResponse.parts:type_name -> holdfast.v1.WatchedPart
-	24, // 18: holdfast.v1.WatchedPart.holder:type_name -> holdfast.v1.NameHolder
-	24, // 19: holdfast.v1.WatchedName.holder:type_name -> holdfast.v1.NameHolder
-	25, // 20: holdfast.v1.NameHolder.lease:type_name -> holdfast.v1.HeldLease
-	1,  // 21: holdfast.v1.HeldLease.session_state:type_name -> holdfast.v1.HeldLease.SessionState
-	2,  // 22: holdfast.v1.LockService.Acquire:input_type -> holdfast.v1.AcquireRequest
-	7,  // 23: holdfast.v1.LockService.Extend:input_type -> holdfast.v1.ExtendRequest
-	9,  // 24: holdfast.v1.LockService.Release:input_type -> holdfast.v1.ReleaseRequest
-	11, // 25: holdfast.v1.LockService.BatchLocks:input_type -> holdfast.v1.BatchLocksRequest
-	16, // 26: holdfast.v1.LockService.GetHolders:input_type -> holdfast.v1.GetHoldersRequest
-	19, // 27: holdfast.v1.LockService.Watch:input_type -> holdfast.v1.WatchRequest
-	4,  // 28: holdfast.v1.LockService.Acquire:output_type -> holdfast.v1.AcquireResponse
-	8,  // 29: holdfast.v1.LockService.Extend:output_type -> holdfast.v1.ExtendResponse
-	10, // 30: holdfast.v1.LockService.Release:output_type -> holdfast.v1.ReleaseResponse
-	12, // 31: holdfast.v1.LockService.BatchLocks:output_type -> holdfast.v1.BatchLocksResponse
-	17, // 32: holdfast.v1.LockService.GetHolders:output_type -> holdfast.v1.GetHoldersResponse
-	21, // 33: holdfast.v1.LockService.Watch:output_type -> holdfast.v1.WatchResponse
-	28, // [28:34] is the sub-list for method output_type
-	22, // [22:28] is the sub-list for method input_type
-	22, // [22:22] is the sub-list for extension type_name
-	22, // [22:22] is the sub-list for extension extendee
-	0,  // [0:22] is the sub-list for field type_name
+	3,  // 4: holdfast.v1.MoveRequest.permit:type_name -> holdfast.v1.NamedPermit
+	3,  // 5: holdfast.v1.ReleaseRequest.permit:type_name -> holdfast.v1.NamedPermit
+	0,  // 6: holdfast.v1.ReleaseResponse.outcome:type_name -> holdfast.v1.ReleaseResponse.Outcome
+	7,  // 7: holdfast.v1.BatchLocksRequest.extensions:type_name -> holdfast.v1.ExtendRequest
+	11, // 8: holdfast.v1.BatchLocksRequest.releases:type_name -> holdfast.v1.ReleaseRequest
+	15, // 9: holdfast.v1.BatchLocksResponse.extensions:type_name -> holdfast.v1.ExtendResult
+	16, // 10: holdfast.v1.BatchLocksResponse.releases:type_name -> holdfast.v1.ReleaseResult
+	8,  // 11: holdfast.v1.ExtendResult.response:type_name -> holdfast.v1.ExtendResponse
+	17, // 12: holdfast.v1.ExtendResult.error:type_name -> holdfast.v1.EntryError
+	12, // 13: holdfast.v1.ReleaseResult.response:type_name -> holdfast.v1.ReleaseResponse
+	17, // 14: holdfast.v1.ReleaseResult.error:type_name -> holdfast.v1.EntryError
+	20, // 15: holdfast.v1.GetHoldersResponse.holders:type_name -> holdfast.v1.CurrentHolder
+	22, // 16: holdfast.v1.WatchRequest.leases:type_name -> holdfast.v1.WatchedLeases
+	25, // 17: holdfast.v1.WatchResponse.names:type_name -> holdfast.v1.WatchedName
+	24, // 18: holdfast.v1.WatchResponse.parts:type_name -> holdfast.v1.WatchedPart
+	26, // 19: holdfast.v1.WatchedPart.holder:type_name -> holdfast.v1.NameHolder
+	26, // 20: holdfast.v1.WatchedName.holder:type_name -> holdfast.v1.NameHolder
+	27, // 21: holdfast.v1.NameHolder.lease:type_name -> holdfast.v1.HeldLease
+	1,  // 22: holdfast.v1.HeldLease.session_state:type_name -> holdfast.v1.HeldLease.SessionState
+	2,  // 23: holdfast.v1.LockService.Acquire:input_type -> holdfast.v1.AcquireRequest
+	7,  // 24: holdfast.v1.LockService.Extend:input_type -> holdfast.v1.ExtendRequest
+	9,  // 25: holdfast.v1.LockService.Move:input_type -> holdfast.v1.MoveRequest
+	11, // 26: holdfast.v1.LockService.Release:input_type -> holdfast.v1.ReleaseRequest
+	13, // 27: holdfast.v1.LockService.BatchLocks:input_type -> holdfast.v1.BatchLocksRequest
+	18, // 28: holdfast.v1.LockService.GetHolders:input_type -> holdfast.v1.GetHoldersRequest
+	21, // 29: holdfast.v1.LockService.Watch:input_type -> holdfast.v1.WatchRequest
+	4,  // 30: holdfast.v1.LockService.Acquire:output_type -> holdfast.v1.AcquireResponse
+	8,  // 31: holdfast.v1.LockService.Extend:output_type -> holdfast.v1.ExtendResponse
+	10, // 32: holdfast.v1.LockService.Move:output_type -> holdfast.v1.MoveResponse
+	12, // 33: holdfast.v1.LockService.Release:output_type -> holdfast.v1.ReleaseResponse
+	14, // 34: holdfast.v1.LockService.BatchLocks:output_type -> holdfast.v1.BatchLocksResponse
+	19, // 35: holdfast.v1.LockService.GetHolders:output_type -> holdfast.v1.GetHoldersResponse
+	23, // 36: holdfast.v1.LockService.Watch:output_type -> holdfast.v1.WatchResponse
+	30, // [30:37] is the sub-list for method output_type
+	23, // [23:30] is the sub-list for method input_type
+	23, // [23:23] is the sub-list for extension type_name
+	23, // [23:23] is the sub-list for extension extendee
+	0,  // [0:23] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_v1_lock_service_proto_init() }
@@ -2247,15 +2419,15 @@ func file_holdfast_v1_lock_service_proto_init() {
 	if File_holdfast_v1_lock_service_proto != nil {
 		return
 	}
-	file_holdfast_v1_lock_service_proto_msgTypes[16].OneofWrappers = []any{
+	file_holdfast_v1_lock_service_proto_msgTypes[18].OneofWrappers = []any{
 		(*CurrentHolder_Slot)(nil),
 	}
-	file_holdfast_v1_lock_service_proto_msgTypes[17].OneofWrappers = []any{
+	file_holdfast_v1_lock_service_proto_msgTypes[19].OneofWrappers = []any{
 		(*WatchRequest_Name)(nil),
 		(*WatchRequest_NamePrefix)(nil),
 		(*WatchRequest_Leases)(nil),
 	}
-	file_holdfast_v1_lock_service_proto_msgTypes[20].OneofWrappers = []any{
+	file_holdfast_v1_lock_service_proto_msgTypes[22].OneofWrappers = []any{
 		(*WatchedPart_Slot)(nil),
 	}
 	type x struct{}
@@ -2264,7 +2436,7 @@ func file_holdfast_v1_lock_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_holdfast_v1_lock_service_proto_rawDesc), len(file_holdfast_v1_lock_service_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   24,
+			NumMessages:   26,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

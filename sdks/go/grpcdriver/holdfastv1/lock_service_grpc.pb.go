@@ -21,6 +21,7 @@ const _ = grpc.SupportPackageIsVersion9
 const (
 	LockService_Acquire_FullMethodName    = "/holdfast.v1.LockService/Acquire"
 	LockService_Extend_FullMethodName     = "/holdfast.v1.LockService/Extend"
+	LockService_Move_FullMethodName       = "/holdfast.v1.LockService/Move"
 	LockService_Release_FullMethodName    = "/holdfast.v1.LockService/Release"
 	LockService_BatchLocks_FullMethodName = "/holdfast.v1.LockService/BatchLocks"
 	LockService_GetHolders_FullMethodName = "/holdfast.v1.LockService/GetHolders"
@@ -56,6 +57,11 @@ type LockServiceClient interface {
 	// Restarts the TTL. Fails with FAILED_PRECONDITION (LEASE_LOST) if the key does not hold the lock: stop the work.
 	// Exempt from the rate limit.
 	Extend(ctx context.Context, in *ExtendRequest, opts ...grpc.CallOption) (*ExtendResponse, error)
+	// Moves a lock to a new key and restarts its TTL, so that only one of the callers who know the key holds the lock.
+	// The others fail with FAILED_PRECONDITION (LEASE_LOST), as do all callers if the lock is revoked, or while grants
+	// are paused. Repeat the call with the same two keys. After giving up or failing, release the new key. Use that key
+	// only for `Extend`, `Move` and `Release`. A server before 0.18.0 answers UNIMPLEMENTED. Exempt from the rate limit.
+	Move(ctx context.Context, in *MoveRequest, opts ...grpc.CallOption) (*MoveResponse, error)
 	// Releases a lock or cancels the wait for it. For two minutes, a late `Acquire` with this key is refused at every
 	// replica. Exempt from the rate limit.
 	Release(ctx context.Context, in *ReleaseRequest, opts ...grpc.CallOption) (*ReleaseResponse, error)
@@ -93,6 +99,16 @@ func (c *lockServiceClient) Extend(ctx context.Context, in *ExtendRequest, opts 
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ExtendResponse)
 	err := c.cc.Invoke(ctx, LockService_Extend_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *lockServiceClient) Move(ctx context.Context, in *MoveRequest, opts ...grpc.CallOption) (*MoveResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(MoveResponse)
+	err := c.cc.Invoke(ctx, LockService_Move_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -177,6 +193,11 @@ type LockServiceServer interface {
 	// Restarts the TTL. Fails with FAILED_PRECONDITION (LEASE_LOST) if the key does not hold the lock: stop the work.
 	// Exempt from the rate limit.
 	Extend(context.Context, *ExtendRequest) (*ExtendResponse, error)
+	// Moves a lock to a new key and restarts its TTL, so that only one of the callers who know the key holds the lock.
+	// The others fail with FAILED_PRECONDITION (LEASE_LOST), as do all callers if the lock is revoked, or while grants
+	// are paused. Repeat the call with the same two keys. After giving up or failing, release the new key. Use that key
+	// only for `Extend`, `Move` and `Release`. A server before 0.18.0 answers UNIMPLEMENTED. Exempt from the rate limit.
+	Move(context.Context, *MoveRequest) (*MoveResponse, error)
 	// Releases a lock or cancels the wait for it. For two minutes, a late `Acquire` with this key is refused at every
 	// replica. Exempt from the rate limit.
 	Release(context.Context, *ReleaseRequest) (*ReleaseResponse, error)
@@ -205,6 +226,9 @@ func (UnimplementedLockServiceServer) Acquire(context.Context, *AcquireRequest) 
 }
 func (UnimplementedLockServiceServer) Extend(context.Context, *ExtendRequest) (*ExtendResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Extend not implemented")
+}
+func (UnimplementedLockServiceServer) Move(context.Context, *MoveRequest) (*MoveResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Move not implemented")
 }
 func (UnimplementedLockServiceServer) Release(context.Context, *ReleaseRequest) (*ReleaseResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Release not implemented")
@@ -271,6 +295,24 @@ func _LockService_Extend_Handler(srv interface{}, ctx context.Context, dec func(
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(LockServiceServer).Extend(ctx, req.(*ExtendRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _LockService_Move_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(MoveRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(LockServiceServer).Move(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: LockService_Move_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(LockServiceServer).Move(ctx, req.(*MoveRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -354,6 +396,10 @@ var LockService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Extend",
 			Handler:    _LockService_Extend_Handler,
+		},
+		{
+			MethodName: "Move",
+			Handler:    _LockService_Move_Handler,
 		},
 		{
 			MethodName: "Release",

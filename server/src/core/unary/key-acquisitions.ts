@@ -194,7 +194,7 @@ export class KeyAcquisitions {
       return holder?.use === EXCLUSIVE && holder !== request && (holder.lease?.grantedAtMs ?? 0) > calledAtMs;
     };
     const search = this.#isShared
-      ? async (): Promise<Search> => (wasPassedOn() ? { kind: 'none' } : await stored.find(lock))
+      ? async (): Promise<Search> => (wasPassedOn() ? { kind: 'none' } : await stored.findGrant(lock))
       : undefined;
     const open = new KeyCall(this.ctx, owner, call, deadlineMs, search, (end) => this.#onUnanswered(owner, end));
     // A new request is in no queue yet. A queued one takes over this call's earlier start or end of the wait.
@@ -305,7 +305,7 @@ export class KeyAcquisitions {
     ifUnknown?: Failure,
   ): Promise<Result | undefined> {
     if (!this.#isShared) return failure && { failure };
-    const found = await this.parts.stored.find(lock);
+    const found = await this.parts.stored.findGrant(lock);
     if (found.kind === 'unknown' && ifUnknown !== undefined) return { failure: ifUnknown };
     if (found.kind !== 'none') {
       const extended = await this.parts.extensions.extendFound(lock, terms, 'acquire', found);

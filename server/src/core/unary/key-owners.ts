@@ -64,10 +64,8 @@ export class KeyOwners implements KeyHost {
   /** Creates the request for a lease that the store already has. No limit applies. */
   restore(lock: UnaryLock, terms: HolderTerms, found: StoredLock): KeyOwner {
     const owner = this.#newOwner(lock, terms);
-    return this.#add(
-      owner,
-      this.requests.restore(owner, REQUEST_ID, this.#requestOf(lock, { ...terms, waitMs: 0 }, found.slots), found),
-    );
+    const request = { ...this.#requestOf(lock, { ...terms, waitMs: 0 }, found.slots), ownerKey: found.ownerKey };
+    return this.#add(owner, this.requests.restore(owner, REQUEST_ID, request, found), found.token);
   }
 
   /** Lets the key make a new request while a store call for its old one is still in flight. */
@@ -100,11 +98,11 @@ export class KeyOwners implements KeyHost {
     return new KeyOwner(lock, terms, this.ctx.quotas.of(lock.identity), this);
   }
 
-  #add(owner: KeyOwner, request: LeaseRequest): KeyOwner {
+  #add(owner: KeyOwner, request: LeaseRequest, token?: bigint): KeyOwner {
     owner.request = request;
     this.#byId.set(owner.id, owner);
     // The embedded store finds a key's lease by this record after a restart.
-    this.ctx.ports.store.sessions?.opened(owner.id, owner.lock.idHash);
+    this.ctx.ports.store.sessions?.opened(owner.id, owner.lock.idHash, token);
     return owner;
   }
 

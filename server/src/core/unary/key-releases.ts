@@ -22,6 +22,8 @@ const ANNOUNCE_AFTER_MS = 50;
 
 /** Passes a holder's report of a loss on to the server that monitors the lease. */
 const KEY_LOST: Topic<SessionId> = { ...jsonTopic('lost-key', isString<SessionId>), isThrottled: true };
+/** A lease has moved away from this key. */
+const KEY_MOVED: Topic<SessionId> = { ...jsonTopic('moved-key', isString<SessionId>), isThrottled: true };
 
 /**
  * Releases unary locks, whose callers have no session, only a lock key, and may call any server. Also retires the key:
@@ -49,6 +51,7 @@ export class KeyReleases {
     this.released = new ReleasedKeys(() => ctx.nowMs(), this.#isShared);
     ctx.peers.on(KEY_RELEASED, (id) => this.#onReleasedElsewhere(id));
     ctx.peers.on(KEY_LOST, (id) => this.#markLost(id));
+    ctx.peers.on(KEY_MOVED, (id) => this.#onMoved(id));
   }
 
   /** Releases the lease, or cancels the wait for it, whichever server has it. `isLost` is the holder's report. */
@@ -83,6 +86,18 @@ export class KeyReleases {
     return answer === 'unknown' ? answer : 'released';
   }
 
+  /** Makes all servers refuse a key whose lease has moved, and end their records of it. Changes nothing in the store. */
+  retireMoved(id: SessionId): void {
+    this.#onMoved(id);
+    this.ctx.peers.send(KEY_MOVED, id);
+  }
+
+  #onMoved(id: SessionId): void {
+    const request = this.owners.get(id)?.request;
+    if (request?.state === 'held') this.leaseEnds.remove(request, 'moved');
+    this.#onReleasedElsewhere(id);
+  }
+
   /** Makes the key's lease count as lost when it ends. Returns false if this server has no record of it. */
   #markLost(id: SessionId): boolean {
     const request = this.owners.get(id)?.request;
@@ -112,20 +127,21 @@ export class KeyReleases {
     if (found.kind === 'unknown') return 'unknown';
     // The key is enough to release a lock, even if the call names the wrong mode or limit.
     if (found.kind === 'other') return await this.#releaseStored(found.lock, recordedToken, isLost);
-    const { isRevoked, slots = [], terms, token } = found.kind === 'found' ? found : {};
+    const { isRevoked, slots = [], terms } = found.kind === 'found' ? found : {};
     const heldMs = found.kind === 'found' ? heldMsOf(found, this.ctx.clock) : 0;
     const resources = await this.#lockedResources(lock, slots);
     if (resources === undefined) return 'unknown';
     // The resources stay taken for the rest of the minimum hold (`holdLeastMs`), unless the lease was revoked.
     const keepMs = isRevoked ? 0 : Math.floor((terms?.holdLeastMs ?? 0) - heldMs);
-    const isKept = found.kind === 'found' && terms !== undefined && keepMs > 0;
-    if (isKept) {
+    let isKept = false;
+    if (found.kind === 'found' && terms !== undefined && keepMs > 0) {
       const owner = { clientName: terms.clientName, identity: lock.identity };
       const lease = { owner, resources, hashes: hashesOf(lock), entitlement: found, heldMs };
       const kept = await new Promise((resolve) => this.minimumHold.keepStored(lease, keepMs, resolve));
       if (kept === 'unknown') return kept;
+      isKept = kept === 'released';
     }
-    const answer = await this.#free(lock, resources, token);
+    const answer = await this.#free(lock, resources, found.kind === 'found' ? found : undefined);
     const hasEnded = isKept || answer === 'released';
     if (hasEnded && found.kind === 'found' && found.token !== recordedToken) this.#recordEnd(lock, found, isLost);
     return answer;
@@ -153,15 +169,16 @@ export class KeyReleases {
   }
 
   /** Retires the key, and deletes the records under its hashes with any token. `released`: it held all of them. */
-  async #free(lock: UnaryLock, resources: readonly ResourceKey[], foundToken?: bigint): Promise<ReleaseAnswer> {
+  async #free(lock: UnaryLock, resources: readonly ResourceKey[], found?: StoredLock): Promise<ReleaseAnswer> {
     const release = {
       hashes: hashesOf(lock),
       token: undefined,
-      foundToken,
+      foundToken: found?.token,
       ...(lock.use === SHARED && { mode: 'shared' as const }),
     };
     // A permit also has an `ownerKey` record. Only the first store entry retires the key.
-    const keys = lock.ownerKey && this.#isShared ? [lock.ownerKey, ...resources] : resources;
+    const { ownerKey } = found ?? lock;
+    const keys = ownerKey && this.#isShared ? [ownerKey, ...resources] : resources;
     const free = (resource: ResourceKey, index: number): Promise<ReleaseAnswer> => {
       const retires = index === 0 && this.#isShared ? lock.id : undefined;
       return new Promise((resolve) => this.leaseEnds.freeStored({ ...release, resource, retires }, resolve));

@@ -72,6 +72,13 @@ export class Takeovers {
     this.#announce(id, extension.found.token);
   }
 
+  /** Creates a candidate's record without waiting for an answer, as for a key to which its lease has just moved. */
+  takeOverNow(id: SessionId): void {
+    const candidate = this.#candidates.get(id);
+    this.#candidates.delete(id);
+    if (candidate !== undefined && this.#mayTakeOver(id)) this.#takeOver(candidate.extension);
+  }
+
   /** Announces a takeover again, because a server with a stronger claim may have missed it. */
   onOwnExtension(owner: KeyOwner): void {
     if (this.#takenOver.has(owner)) this.#announce(owner.id, owner.request.heldLease().token);
@@ -116,9 +123,7 @@ export class Takeovers {
   #runRound(): void {
     for (const [id, candidate] of this.#candidates) {
       candidate.roundsLeft -= 1;
-      if (candidate.roundsLeft > 0) continue;
-      this.#candidates.delete(id);
-      if (this.#mayTakeOver(id)) this.#takeOver(candidate.extension);
+      if (candidate.roundsLeft <= 0) this.takeOverNow(id);
     }
     const announcements = [...this.#unannounced].flatMap(([id, token]): Announcement[] => {
       const rank = this.#rankFor(id, token);

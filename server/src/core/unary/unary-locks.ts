@@ -10,6 +10,7 @@ import type { WaitQueues } from '../queues/wait-queues.js';
 import type { HolderTerms } from './holder-terms.js';
 import { KeyAcquisitions } from './key-acquisitions.js';
 import { KeyExtensions } from './key-extensions.js';
+import { KeyMoves, type Move } from './key-moves.js';
 import { KeyOwners } from './key-owners.js';
 import { KeyReleases } from './key-releases.js';
 import { LOST } from './lock-failures.js';
@@ -36,7 +37,7 @@ export interface SharedParts {
   readonly adoptions: Adoptions;
 }
 
-export type UnaryLocksApi = Pick<UnaryLocks, 'check' | 'acquire' | 'extend' | 'release' | 'isWaiting'>;
+export type UnaryLocksApi = Pick<UnaryLocks, 'check' | 'acquire' | 'extend' | 'move' | 'release' | 'isWaiting'>;
 
 /**
  * The entry point for unary locks: leases that are acquired, extended and released by single calls, without a session.
@@ -47,6 +48,7 @@ export class UnaryLocks {
   readonly owners: KeyOwners;
   readonly #acquisitions: KeyAcquisitions;
   readonly #extensions: KeyExtensions;
+  readonly #moves: KeyMoves;
   readonly #releases: KeyReleases;
   readonly #grants: OwnGrants;
 
@@ -66,6 +68,7 @@ export class UnaryLocks {
     const parts = { owners, stored: searches, extensions, grants, released, scheduler, waiting, leaseEnds };
     this.#acquisitions = new KeyAcquisitions(ctx, parts);
     this.#extensions = extensions;
+    this.#moves = new KeyMoves(ctx, { owners, stored, extensions, releases: this.#releases, takeovers });
     this.#grants = grants;
     this.owners = owners;
   }
@@ -94,6 +97,14 @@ export class UnaryLocks {
     this.#runOverdue(lock);
     const result = this.#isReleased(lock) ? undefined : await this.#extensions.extend(lock, caller, 'extend');
     return result === undefined || this.#isReleased(lock) ? { failure: LOST } : result;
+  }
+
+  /** Moves a lease to a new key, and restarts its TTL. Of several moves from one key, at most one succeeds. */
+  async move(move: Move, caller: HolderTerms): Promise<Outcome<HeldLock>> {
+    const { from, to } = move;
+    for (const lock of [from, to]) this.#runOverdue(lock);
+    const result = this.#isReleased(to) ? undefined : await this.#moves.move(move, caller);
+    return result === undefined || this.#isReleased(to) ? { failure: LOST } : result;
   }
 
   /** Releases the lease, or cancels the wait for it, and retires the key, so that a delayed `Acquire` fails. */

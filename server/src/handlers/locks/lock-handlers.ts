@@ -7,11 +7,14 @@ import {
   type ExtendRequest,
   type ExtendResponse,
   type LockServiceService,
+  type MoveRequest,
+  type MoveResponse,
   type ReleaseRequest,
   type ReleaseResponse,
   ReleaseResponse_Outcome,
 } from '@holdfast/protocol';
 import { type BoundedFields, checkName, MAX_LABEL_BYTES, MAX_WAIT_MS } from '../../core/acquire/request-check.js';
+import type { Failure } from '../../core/failure.js';
 import { EXCLUSIVE, type LockKind, permitOf, SHARED } from '../../core/model/lock-kind.js';
 import type { Clock } from '../../core/ports/index.js';
 import type { ServerCoreApi } from '../../core/session-api.js';
@@ -23,12 +26,17 @@ import { callerNamed } from '../caller.js';
 import type { Answer, CallContext, Handlers, UnaryHandler } from '../handler.js';
 import { readPermitSize } from '../wire-permit.js';
 import { getHolders } from './get-holders.js';
-import { checkKey, lockOf } from './lock-key.js';
+import { checkKey, checkNewKey, lockOf } from './lock-key.js';
 import { SearchBudget } from './search-budget.js';
 import { WaitingCalls } from './waiting-calls.js';
 
 /** The share of a call's remaining time that is reserved for delivering the response. */
 const RESPONSE_SHARE = 0.1;
+const NO_TOKEN: Failure = {
+  reason: 'FIELD_INVALID',
+  message: 'token is missing: set it to the fencing token that Acquire returned',
+  field: 'token',
+};
 
 /** The fields that identify a lock in every request. */
 type LockFields = Pick<AcquireRequest, 'names' | 'sharedNames' | 'permit' | 'namespace' | 'key'>;
@@ -72,6 +80,19 @@ export function lockHandlers({ authorizer, clock, core, maxStreamsPerConnection 
     return { response: held.isRevoked ? { ...extension, revokeRequested: true } : extension };
   };
 
+  const move = async (request: MoveRequest, { identity, peer }: CallContext): Promise<Answer<MoveResponse>> => {
+    const receivedAtMs = clock.nowMs();
+    const { key, newKey, token } = request;
+    const ttlMs = Number(request.ttlMs) || undefined;
+    const from = parseLock(parsing, identity, request, { ttlMs });
+    if ('failure' in from) return from;
+    const failure = checkNewKey(newKey, key) ?? (token === 0n ? NO_TOKEN : undefined);
+    const to = failure === undefined ? parseLock(parsing, identity, { ...request, key: newKey }, {}) : { failure };
+    if ('failure' in to) return to;
+    const held = await core.unary.move({ from, to, token }, { clientName: peer, isNamed: false, ttlMs });
+    return 'failure' in held ? held : { response: { validMs: validMs(held, receivedAtMs) } };
+  };
+
   const release = async (request: ReleaseRequest, { identity }: CallContext): Promise<Answer<ReleaseResponse>> => {
     const lock = parseLock(parsing, identity, request, {});
     if ('failure' in lock) return lock;
@@ -82,6 +103,7 @@ export function lockHandlers({ authorizer, clock, core, maxStreamsPerConnection 
 
   return {
     extend,
+    move,
     release,
     batchLocks: batch(extend, release),
     getHolders: getHolders(core, authorizer),

@@ -58,6 +58,12 @@ export function checkKey(key: string): Failure | undefined {
   return isRandom ? undefined : invalid('is too easy to guess, and others may choose the same', LIMIT);
 }
 
+/** Like `checkKey`, for the key to which a lock moves. */
+export function checkNewKey(newKey: string, key: string): Failure | undefined {
+  const failure = newKey === key ? invalid('equals key', LIMIT) : checkKey(newKey);
+  return failure && { ...failure, field: 'new_key', message: `new_${failure.message}` };
+}
+
 function isVaried(key: string): boolean {
   const seen: string[] = [];
   for (const character of key) {

@@ -179,6 +179,32 @@ class HeldLease(_message.Message):
     waiters: int
     def __init__(self, session_id: _Optional[str] = ..., identity: _Optional[str] = ..., session_state: _Optional[_Union[HeldLease.SessionState, str]] = ..., granted_at_ms: _Optional[int] = ..., ttl_ms: _Optional[int] = ..., remaining_ms: _Optional[int] = ..., waiters: _Optional[int] = ..., permits_of: _Optional[int] = ...) -> None: ...
 
+class MoveRequest(_message.Message):
+    __slots__ = ["key", "names", "namespace", "new_key", "permit", "shared_names", "token", "ttl_ms"]
+    KEY_FIELD_NUMBER: _ClassVar[int]
+    NAMESPACE_FIELD_NUMBER: _ClassVar[int]
+    NAMES_FIELD_NUMBER: _ClassVar[int]
+    NEW_KEY_FIELD_NUMBER: _ClassVar[int]
+    PERMIT_FIELD_NUMBER: _ClassVar[int]
+    SHARED_NAMES_FIELD_NUMBER: _ClassVar[int]
+    TOKEN_FIELD_NUMBER: _ClassVar[int]
+    TTL_MS_FIELD_NUMBER: _ClassVar[int]
+    key: str
+    names: _containers.RepeatedScalarFieldContainer[str]
+    namespace: str
+    new_key: str
+    permit: NamedPermit
+    shared_names: _containers.RepeatedScalarFieldContainer[str]
+    token: int
+    ttl_ms: int
+    def __init__(self, names: _Optional[_Iterable[str]] = ..., namespace: _Optional[str] = ..., key: _Optional[str] = ..., ttl_ms: _Optional[int] = ..., shared_names: _Optional[_Iterable[str]] = ..., permit: _Optional[_Union[NamedPermit, _Mapping]] = ..., new_key: _Optional[str] = ..., token: _Optional[int] = ...) -> None: ...
+
+class MoveResponse(_message.Message):
+    __slots__ = ["valid_ms"]
+    VALID_MS_FIELD_NUMBER: _ClassVar[int]
+    valid_ms: int
+    def __init__(self, valid_ms: _Optional[int] = ...) -> None: ...
+
 class NameHolder(_message.Message):
     __slots__ = ["client_name", "lease", "lease_id", "value"]
     CLIENT_NAME_FIELD_NUMBER: _ClassVar[int]

@@ -37,6 +37,11 @@ class LockServiceStub(object):
                 request_serializer=holdfast_dot_v1_dot_lock__service__pb2.ExtendRequest.SerializeToString,
                 response_deserializer=holdfast_dot_v1_dot_lock__service__pb2.ExtendResponse.FromString,
                 )
+        self.Move = channel.unary_unary(
+                '/holdfast.v1.LockService/Move',
+                request_serializer=holdfast_dot_v1_dot_lock__service__pb2.MoveRequest.SerializeToString,
+                response_deserializer=holdfast_dot_v1_dot_lock__service__pb2.MoveResponse.FromString,
+                )
         self.Release = channel.unary_unary(
                 '/holdfast.v1.LockService/Release',
                 request_serializer=holdfast_dot_v1_dot_lock__service__pb2.ReleaseRequest.SerializeToString,
@@ -96,6 +101,16 @@ class LockServiceServicer(object):
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def Move(self, request, context):
+        """Moves a lock to a new key and restarts its TTL, so that only one of the callers who know the key holds the lock.
+        The others fail with FAILED_PRECONDITION (LEASE_LOST), as do all callers if the lock is revoked, or while grants
+        are paused. Repeat the call with the same two keys. After giving up or failing, release the new key. Use that key
+        only for `Extend`, `Move` and `Release`. A server before 0.18.0 answers UNIMPLEMENTED. Exempt from the rate limit.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def Release(self, request, context):
         """Releases a lock or cancels the wait for it. For two minutes, a late `Acquire` with this key is refused at every
         replica. Exempt from the rate limit.
@@ -141,6 +156,11 @@ def add_LockServiceServicer_to_server(servicer, server):
                     servicer.Extend,
                     request_deserializer=holdfast_dot_v1_dot_lock__service__pb2.ExtendRequest.FromString,
                     response_serializer=holdfast_dot_v1_dot_lock__service__pb2.ExtendResponse.SerializeToString,
+            ),
+            'Move': grpc.unary_unary_rpc_method_handler(
+                    servicer.Move,
+                    request_deserializer=holdfast_dot_v1_dot_lock__service__pb2.MoveRequest.FromString,
+                    response_serializer=holdfast_dot_v1_dot_lock__service__pb2.MoveResponse.SerializeToString,
             ),
             'Release': grpc.unary_unary_rpc_method_handler(
                     servicer.Release,
@@ -216,6 +236,23 @@ class LockService(object):
         return grpc.experimental.unary_unary(request, target, '/holdfast.v1.LockService/Extend',
             holdfast_dot_v1_dot_lock__service__pb2.ExtendRequest.SerializeToString,
             holdfast_dot_v1_dot_lock__service__pb2.ExtendResponse.FromString,
+            options, channel_credentials,
+            insecure, call_credentials, compression, wait_for_ready, timeout, metadata)
+
+    @staticmethod
+    def Move(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(request, target, '/holdfast.v1.LockService/Move',
+            holdfast_dot_v1_dot_lock__service__pb2.MoveRequest.SerializeToString,
+            holdfast_dot_v1_dot_lock__service__pb2.MoveResponse.FromString,
             options, channel_credentials,
             insecure, call_credentials, compression, wait_for_ready, timeout, metadata)
 
