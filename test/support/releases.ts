@@ -79,6 +79,7 @@ export const V0_11 = findRelease('0.11.0');
 export const V0_12 = findRelease('0.12.0');
 export const V0_14 = findRelease('0.14.0');
 export const V0_15 = findRelease('0.15.0');
+export const V0_16 = findRelease('0.16.0');
 
 /** Defines a test that needs a particular release. Unless that is selected, `.ci/release` runs it. */
 export function itWith(release: Release, title: string, test: Mocha.AsyncFunc): void {

@@ -1,3 +1,4 @@
+import { randomUUID } from 'node:crypto';
 import { cpSync, existsSync, mkdtempSync, renameSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -10,9 +11,10 @@ import { Deployment, redisFlags } from '#support/deployment.js';
 import { runHoldfast } from '#support/holdfast-command.js';
 import { PostgresServer } from '#support/postgres/postgres-server.js';
 import { type RedisServer, startRedis } from '#support/redis-server.js';
-import { PREVIOUS_RELEASE } from '#support/releases.js';
+import { itWith, PREVIOUS_RELEASE, V0_16 } from '#support/releases.js';
 import { ANY_PORTS, canGrant, runServer, type ServerProcess } from '#support/server-process.js';
 import { TcpProxy } from '#support/tcp-proxy.js';
+import { LockCaller } from '#support/wire/lock-caller.js';
 import { ONLY_ASYNCHRONOUS_STANDBYS } from '../../../server/src/store/postgres/asynchronous-standbys.js';
 
 type Variables = Readonly<Record<string, string>>;
@@ -94,6 +96,41 @@ describe('an installation that is known to be unsafe', () => {
       expect(await waiting).to.be.a('string');
       expect((await runHoldfast(['ls'], { server: second.address })).stdout).not.to.include('leader');
     });
+
+    it('confirms no unary lock on a copy, also after a restart and after the pause (S1)', async () => {
+      const first = await deployment.launch({ args: directory('data') });
+      const locks = [
+        { names: ['one'] },
+        { names: ['left', 'right'] },
+        { names: [], shared_names: ['read'] },
+        { names: [], permit: { name: 'pool', of: 2 } },
+      ].map((lock) => ({ ...lock, key: randomUUID(), ttl_ms: 60_000 }));
+      async function callAll({ address }: ServerProcess, method: 'Acquire' | 'Extend') {
+        const caller = new LockCaller(address);
+        const answers = await Promise.all(locks.map((lock) => caller.call(method, lock)));
+        caller.close();
+        return answers.map((answer) => (answer['token'] === undefined ? answer.reason : 'held'));
+      }
+      const all = (answer: string) => locks.map(() => answer);
+      expect(await callAll(first, 'Acquire')).to.deep.equal(all('held'));
+      let server = await restart(first, directory('data'));
+      expect(await callAll(server, 'Extend')).to.deep.equal(all('held'));
+      await server.kill('SIGTERM');
+      cpSync(join(folder, 'data'), join(folder, 'copy'), { recursive: true });
+      for (const start of ['first', 'second']) {
+        server = await deployment.launch({ args: directory('copy') });
+        expect(await callAll(server, 'Extend'), start).to.deep.equal(all('LEASE_LOST'));
+        expect(await callAll(server, 'Acquire'), start).not.to.include('held');
+        await server.kill('SIGKILL');
+      }
+      // The leases of the copy outlast this pause.
+      server = await deployment.launch({ args: [...directory('copy'), '--max-ttl', '1s', '--default-ttl', '1s'] });
+      await (await (await clientOf(server)).acquire('free')).release();
+      server = await restart(server, directory('copy'));
+      expect(server.logs.map(({ event }) => event)).not.to.include('grants_paused');
+      expect(await callAll(server, 'Extend')).to.deep.equal(all('LEASE_LOST'));
+      expect(await (await clientOf(server)).tryAcquire('one')).to.equal(undefined);
+    });
   });
 
   describe('on PostgreSQL', () => {
@@ -133,22 +170,25 @@ describe('an installation that is known to be unsafe', () => {
       await eventually(PATIENCE_MS, 'new logins', async () => logins() >= before + 2 || undefined);
     }
 
-    it('stops a rolling upgrade at its first server, and leaves the old one granting', async () => {
+    itWith(V0_16, 'stops an upgrade before its migration', async () => {
       const args = await flagsFor('postgres');
-      const old = await deployment.launch({ args, program: PREVIOUS_RELEASE.program });
-      const lease = await (await clientOf(old)).acquire('leader');
+      await (await deployment.launch({ args, program: V0_16.program })).kill('SIGTERM');
       await addStandby();
       await expectRefusal(args, CHOICE, [[], ['--check'], ['migrate'], ['migrate', '--print']]);
       const [schema] = await sql('select max(version) from holdfast.migrations');
-      expect(schema).to.deep.equal({ max: PREVIOUS_RELEASE.schema });
-      await lease.extend();
+      expect(schema).to.deep.equal({ max: V0_16.schema });
+    });
 
+    it('is refused until the risk is accepted, and then at no restart or rollback', async () => {
+      const args = await flagsFor('postgres');
+      await addStandby();
+      await expectRefusal(args, CHOICE, [[], ['--check'], ['migrate']]);
       const accepting = await deployment.launch({ args, env: { [CHOICE]: 'true' } });
+      const lease = await (await clientOf(accepting)).acquire('leader');
       await canGrant(accepting);
       expect(await doctor(accepting)).to.match(/^note +postgres: has only asynchronous standbys/m);
-      // Neither a restart nor a rollback depends on the choice.
       await canGrant(await restart(accepting, args));
-      await canGrant(await deployment.launch({ args, env: { [CHOICE]: 'true' }, program: PREVIOUS_RELEASE.program }));
+      await canGrant(await deployment.launch({ args, program: PREVIOUS_RELEASE.program }));
       await lease.extend();
     });
 

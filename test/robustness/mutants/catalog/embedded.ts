@@ -206,4 +206,16 @@ export const EMBEDDED_MUTANTS: readonly Mutant[] = [
       test: 'is rewritten with its pause before the next grant with --defer-flush (S1)',
     },
   ),
+  {
+    id: 'copy-confirms-unary',
+    title: 'a copy of the data directory confirms no unary lock',
+    edits: [
+      {
+        file: 'server/src/store/embedded/lmdb/lmdb-log.ts',
+        original: 'await this.#deleteSessions();',
+        replacement: ';',
+      },
+    ],
+    test: 'confirms no unary lock on a copy, also after a restart and after the pause (S1)',
+  },
 ];
