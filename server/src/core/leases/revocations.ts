@@ -65,8 +65,9 @@ export class Revocations {
     private readonly leaseEnds: LeaseEnds,
     private readonly minimum: MinimumHold,
   ) {
-    ctx.peers.on(LEASE_REVOKED, (notice) => this.#onNotice(notice, holdersNamedBy));
-    ctx.peers.on(READER_REVOKED, (notice) => this.#onNotice(notice, onlyHolder));
+    // A message can be late by any time. So a lease that moves here gets none of the time that a peer reports.
+    ctx.peers.on(LEASE_REVOKED, (notice) => this.#onNotice(notice, holdersNamedBy, 0));
+    ctx.peers.on(READER_REVOKED, (notice) => this.#onNotice(notice, onlyHolder, 0));
   }
 
   /**
@@ -113,7 +114,7 @@ export class Revocations {
     const notices = noticesFor(records, isImmediate);
     const isOneReader = sparesOthers && records.some(({ mode }) => mode === 'shared');
     this.ctx.peers.send(isOneReader ? READER_REVOKED : LEASE_REVOKED, ...notices);
-    for (const notice of notices) this.#onNotice(notice, isOneReader ? onlyHolder : holdersNamedBy);
+    for (const notice of notices) this.#onNotice(notice, isOneReader ? onlyHolder : holdersNamedBy, notice.leftMs);
   }
 
   /** Deletes exactly these leases from the store, for holders whose own server has not done so. */
@@ -146,9 +147,9 @@ export class Revocations {
     return { clientName, token, isNotified: detachedAtMs === undefined, freeWithinMs, ...(isDurable && { isDurable }) };
   }
 
-  #onNotice(notice: Notice, select: typeof holdersNamedBy): void {
+  #onNotice(notice: Notice, select: typeof holdersNamedBy, leftMs: number): void {
     const token = BigInt(notice.token);
-    if (notice.leftMs > NOT_REMEMBERED) this.#remember(notice.resource, token, notice.leftMs, notice.now);
+    if (notice.leftMs > NOT_REMEMBERED) this.#remember(notice.resource, token, leftMs, notice.now);
     const [kept] = notice.now ? this.minimum.keptFrom(notice.resource) : [];
     if (kept?.resource === notice.resource && kept.token === token) this.minimum.free(kept.resource);
     const resource = this.ctx.resources.at(notice.resource);

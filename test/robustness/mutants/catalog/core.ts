@@ -667,6 +667,18 @@ export const CORE_MUTANTS: readonly Mutant[] = [
     test: 'cannot be kept at a server that missed the revocation notice',
   },
   {
+    id: 'revoked-late-notice',
+    title: "a peer's late notice does not lengthen a revoked lease",
+    edits: [
+      {
+        file: 'server/src/core/leases/revocations.ts',
+        original: 'holdersNamedBy, 0)',
+        replacement: 'holdersNamedBy, notice.leftMs)',
+      },
+    ],
+    test: 'are not lengthened at a server that read the notice late',
+  },
+  {
     id: 'revoked-not-freed-on-return',
     title: 'resuming with a revoked lease does not release it',
     edits: [

@@ -127,6 +127,24 @@ describe('core: revoked leases', () => {
     expect([...first.store.storedLeases()]).to.deep.equal([]);
   });
 
+  it('are not lengthened at a server that read the notice late', async () => {
+    const [first, second] = CoreRig.several(2) as [CoreRig, CoreRig];
+    first.store.servers.messageMs = 6_000;
+    const client = await first.client('traveller');
+    const held = client.acquire('r', { ttlMs: TTL_MS, hash: hash('1') });
+    await first.clock.settle();
+    const { leaseId, tokens } = client.answer('granted', held);
+    const { freeWithinMs = 0 } = first.core.revocations.revoke(resource('r'), false) ?? {};
+    await first.clock.advance(7_000);
+    client.cut();
+    const again = request('r', { ttlMs: TTL_MS, hash: hash('2'), earlierHashes: [hash('1')] });
+    client.moveTo(second, [{ stage: 'held', requestId: held, leaseId, token: tokens[0] ?? 0n, request: again }]);
+    await first.clock.settle();
+    expect(client.all('revoke_requested')).to.have.length(2);
+    await first.clock.advance(freeWithinMs - 7_000);
+    expect([...first.store.storedLeases()]).to.deep.equal([]);
+  });
+
   describe('while another server is adopting them', () => {
     let first: CoreRig;
     let client: ManualClient;
