@@ -52,7 +52,7 @@ export function errorMetadata(failure: Failure): Record<string, string> {
 
 /** Shortens the texts of a failure. Drops its deadlock cycle, which clients could not parse if it were cut. */
 function shortened({ cycle: _, ...failure }: Failure): Failure {
-  const short = { ...failure, message: withoutMiddle(failure.message, MAX_MESSAGE_BYTES) };
+  const short = { ...failure, message: withoutMiddle(failure.message) };
   for (const key of ['field', 'value', 'limit'] as const) {
     if (short[key] !== undefined) short[key] = withoutMiddle(short[key], MAX_METADATA_BYTES);
   }
@@ -60,7 +60,7 @@ function shortened({ cycle: _, ...failure }: Failure): Failure {
 }
 
 /** Keeps both ends of a text: a message starts with its searchable phrase and ends with the remedy. */
-function withoutMiddle(text: string, maxBytes: number): string {
+export function withoutMiddle(text: string, maxBytes = MAX_MESSAGE_BYTES): string {
   const characters = [...wellFormed(text)];
   if (encodeURI(characters.join('')).length <= maxBytes) return text;
   const half = (from: readonly string[]): string[] => {

@@ -27,7 +27,7 @@ export async function serve(
   nodes?: StoreNodes,
   access: Pick<
     RpcServerOptions,
-    'certificates' | 'authenticate' | 'intents' | 'inspection' | 'permissions' | 'quotas'
+    'certificates' | 'authenticate' | 'intents' | 'inspection' | 'permissions' | 'quotas' | 'reportRefusal'
   > = {},
 ): Promise<Served> {
   const defects: unknown[] = [];

@@ -142,6 +142,13 @@ describe('the HTTP listener', () => {
       expect(answer.details[0].debug).to.include({ reason: 'MESSAGE_UNDECODABLE', domain: 'holdfast' });
     });
 
+    it('repeats only a part of long input in an error', async () => {
+      const answer = await send(url + ACQUIRE, { key, ['x'.repeat(50_000)]: 1 });
+      expect(answer.message)
+        .to.match(/^cannot decode .*is unknown$/)
+        .and.have.length.below(1_100);
+    });
+
     it('checks the host and origin of every request on a connection', async () => {
       const agent = new Agent({ keepAlive: true, maxSockets: 1 });
       const other = { host: 'other.example' };

@@ -1,5 +1,5 @@
 import { once } from 'node:events';
-import { connect as connectHttp2 } from 'node:http2';
+import { connect as connectHttp2, constants } from 'node:http2';
 import { connect } from 'node:net';
 import { expect } from 'chai';
 import { ScriptedCore } from '#support/wire/scripted-core.js';
@@ -9,6 +9,8 @@ import { open } from '#support/wire/wire-client.js';
 import { authenticator } from '../../../server/src/access/identity.js';
 import { Quotas } from '../../../server/src/core/model/quotas.js';
 import { systemClock } from '../../../server/src/process/system-clock.js';
+
+const HTTP2_PREFACE = 'PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n';
 
 describe('Connections and streams', () => {
   let served: Served;
@@ -36,6 +38,39 @@ describe('Connections and streams', () => {
     await first.ended();
     await until('one stream is left', () => served.rpc.openStreams() === 1);
     await served.client().openSession();
+  });
+
+  it('outlast the cancellation of as many calls as they may open, but not a flood, which is reported', async () => {
+    const causes: string[] = [];
+    served = await serve(new ScriptedCore(), {}, undefined, { reportRefusal: ({ cause }) => causes.push(cause) });
+    const connection = connectHttp2(`http://${served.target}`).on('error', () => undefined);
+    const headers = {
+      ':method': 'POST',
+      ':path': '/holdfast.v1.LeaseService/Session',
+      'content-type': 'application/grpc',
+    };
+    const ping = () => new Promise((resolve) => connection.ping(resolve));
+    await once(connection, 'connect');
+    const call = connection.request(headers).on('error', () => undefined);
+    await once(call, 'response');
+    const calls = Array.from({ length: 1_999 }, () => connection.request(headers).on('error', () => undefined));
+    await Promise.all(calls.map((each) => once(each, 'response')));
+    for (const each of calls) each.close(constants.NGHTTP2_CANCEL);
+    await until('one stream is left', () => served.rpc.openStreams() === 1);
+    expect([await ping(), causes]).to.deep.equal([null, []]);
+    connection.destroy();
+
+    const frame = (type: number, flags: number, stream: number, payload: Buffer): Buffer =>
+      Buffer.concat([Buffer.from([0, 0, payload.length, type, flags, 0, 0, 0, stream]), payload]);
+    // In HPACK: POST, http, the path /, and the authority "a".
+    const request = frame(1, 4, 1, Buffer.from([0x83, 0x86, 0x84, 0x01, 0x01, 0x61]));
+    const reset = frame(3, 0, 1, Buffer.from([0, 0, 0, constants.NGHTTP2_CANCEL]));
+    const socket = connect(served.port, '127.0.0.1').on('error', () => undefined);
+    socket.resume().write(Buffer.concat([Buffer.from(HTTP2_PREFACE), frame(4, 0, 0, Buffer.alloc(0)), request]));
+    socket.write(Buffer.concat(Array.from({ length: 200_000 }, () => reset)));
+    await until('the connection is reported', () => causes.length > 0);
+    socket.destroy();
+    expect(causes[0]).to.include('cancelled more than 10000 calls at once');
   });
 
   it('get response headers before they send Open', async () => {

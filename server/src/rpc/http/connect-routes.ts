@@ -4,7 +4,7 @@ import { FileDescriptorSetSchema } from '@bufbuild/protobuf/wkt';
 import { ConnectError } from '@connectrpc/connect';
 import type { Failure } from '../../core/failure.js';
 import type { StreamingHandler, UnaryHandler } from '../../handlers/handler.js';
-import { INTERNAL_ERROR } from '../failure-status.js';
+import { INTERNAL_ERROR, withoutMiddle } from '../failure-status.js';
 import { readDescriptorSet } from '../package-files.js';
 import { decodeStrictly } from '../strict-reader.js';
 import type { UnaryService } from '../unary-services.js';
@@ -64,7 +64,7 @@ function unaryRoute(
         : decodeStrictly(body, codec.definition.requestDeserialize);
     } catch (error) {
       // Without a reason, clients would take the answer for a proxy's, and repeat the call.
-      refuse(response, { reason: 'MESSAGE_UNDECODABLE', message: ConnectError.from(error).rawMessage });
+      refuse(response, { reason: 'MESSAGE_UNDECODABLE', message: withoutMiddle(ConnectError.from(error).rawMessage) });
       return;
     }
     // A withdrawn credential ends the call while its handler is still running.
