@@ -140,6 +140,19 @@ describe('the Helm chart', function () {
     expect(pod.volumes[0].secret.items).to.deep.equal([{ key: 'redis-sentinels', path: 'redis-sentinels' }]);
   });
 
+  it('sends calls only to the first pod of an embedded store', async () => {
+    const selectors = async (...values: string[]) => {
+      const text = await helm('template', 'locks', chart, ...sets('permissionsKey=permissions', ...values));
+      const services = parseAllDocuments(text).filter((each) => each.get('kind') === 'Service');
+      return services.map((each) => each.toJS().spec.selector);
+    };
+    const [all, first] = [{ app: 'locks-holdfast' }, { 'statefulset.kubernetes.io/pod-name': 'locks-holdfast-0' }];
+    expect(await selectors()).to.deep.equal([all, all]);
+    expect(await selectors('store=embedded,replicas=1')).to.deep.equal(
+      [all, all].map((each) => ({ ...each, ...first })),
+    );
+  });
+
   it('writes the claim template as Kubernetes stores it', async () => {
     const { StatefulSet } = await render('store=embedded,replicas=1');
     expect(StatefulSet.spec.volumeClaimTemplates[0]).to.include({ apiVersion: 'v1', kind: 'PersistentVolumeClaim' });
