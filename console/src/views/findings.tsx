@@ -30,13 +30,6 @@ const COLUMNS: readonly Column<Finding>[] = [
   { head: 'Remedy', cell: ({ remedy }) => <Text value={remedy} /> },
 ];
 
-const RECORDS_UNCHECKED: Finding = {
-  severity: 'SEVERITY_WARNING',
-  subject: 'jobs and idempotency keys',
-  finding: 'not checked: this server is too old',
-  remedy: 'see the pages Jobs and Idempotency, and finish the upgrade',
-};
-
 interface FindingsProps {
   /** The servers, which are polled more often. Absent for a caller that may inspect only some names. */
   readonly status?: Live<ResponseOf<'AdminService/ListServers'>>;
@@ -62,11 +55,11 @@ export function Findings({ onlyFailing = false, status }: FindingsProps): JSX.El
     <>
       <h2>{onlyFailing ? 'Failing checks' : 'Doctor'}</h2>
       <LivePanel live={shown} loading="Checking…">
-        {({ checksRecords, symptoms = [] }) => (
+        {({ symptoms = [] }) => (
           <Table
             label="Findings"
             columns={COLUMNS}
-            rows={joinSubjects(checksRecords ? symptoms : [...symptoms, RECORDS_UNCHECKED]).filter(isShown)}
+            rows={joinSubjects(symptoms).filter(isShown)}
             keyOf={(_, index) => String(index)}
             empty={isStale(shown, nowMs) ? 'Unknown. The last check found nothing.' : 'No problems found.'}
           />

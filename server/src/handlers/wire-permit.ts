@@ -9,8 +9,7 @@ interface WirePermit {
 
 /**
  * Reads how many permits the semaphore has (`of`) and how many of them the request takes (`weight`). A request with a
- * weight must give the total as `capacity` and leave `of` unset. The previous release refuses `weight` together with
- * `of`, so clients must keep to that form.
+ * weight must give the total as `capacity` and leave `of` unset.
  */
 export function readPermitSize({
   capacity = 0,

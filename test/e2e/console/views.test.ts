@@ -407,14 +407,12 @@ describe('the console at three replicas on Redis', () => {
     expect(await client.once('late', {}, () => 2)).to.deep.equal({ result: 1, replayed: true });
   });
 
-  it('warns of an unknown outcome in the overview, and of a server that has not looked for any', async () => {
+  it('warns of an unknown outcome in the overview', async () => {
     await unknownOutcome('blocked/1');
     const page = await open('');
-    const finding = (hasText: RegExp) => rowsOf(page, 'Findings').filter({ hasText }).waitFor();
-    await finding(/key blocked\/1.*unknown outcome/);
-    await page.route('**/Diagnose', (route) => route.fulfill({ json: {} }));
-    await page.getByRole('link', { name: 'Health', exact: true }).click();
-    await finding(/jobs and idempotency keys.*not checked/);
+    await rowsOf(page, 'Findings')
+      .filter({ hasText: /key blocked\/1.*unknown outcome/ })
+      .waitFor();
   });
 
   it('draws who waits for whom across replicas, and marks only the deadlock', async () => {

@@ -8,7 +8,7 @@ import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { blocksOf, pageText } from '#support/markdown-blocks.js';
 import { sharedPostgres } from '#support/postgres/postgres-server.js';
 import { ROOT } from '#support/project-root.js';
-import { itWith, V0_12 } from '#support/releases.js';
+import { PREVIOUS_RELEASE } from '#support/releases.js';
 import { OLDEST_DEPENDENCIES, pathWith, SQLALCHEMY_PATHS } from '#support/sdks/clients.js';
 import { PythonProgram } from '#support/sdks/python-program.js';
 import { PYTHON } from '#support/sdks/worker.js';
@@ -122,13 +122,17 @@ result = [answer(address, name) for address in addresses for name in ("locks.tes
     }
   });
 
-  itWith(V0_12, 'exchanges pickles with 0.12.0, which had no subpackages', async () => {
+  it('can be imported lazily', async () => {
+    const program = new PythonProgram(['-X', 'lazy_imports=all', '-c', 'import holdfast; print(holdfast.Done(1))']);
+    expect(await program.finish()).to.include('Done');
+  });
+
+  it('exchanges pickles with the previous release', async () => {
     const prelude = `import datetime, pickle, sys
 from holdfast import *
 at, holder = datetime.datetime(2026, 1, 1, tzinfo=datetime.UTC), NameHolder("ada", "", "1", 7)
 values = [Answer(1, True), CatchUp(within=60, since=at), Done(1), NotDone(), Tick(at, 1), Tls(), FinalError("no"),
     Holder("ada", "", "1", 7, False, None, 1), NameState("a", holder, (), ()), LeaseLostError("lost")]
-others = [Client().lock("a"), AsyncClient().lock("a"), Attempt, Lease, Watch]
 `;
     const pass = async (what: string, from: NodeJS.ProcessEnv, to: NodeJS.ProcessEnv): Promise<void> => {
       const write = `${prelude}print(pickle.dumps(${what}).hex())`;
@@ -137,8 +141,8 @@ others = [Client().lock("a"), AsyncClient().lock("a"), Attempt, Lease, Watch]
       const read = `import pickle\ngot = pickle.loads(bytes.fromhex("${hex.trim()}"))\n${prelude}print(repr(got) == repr(${what}))`;
       expect(await new PythonProgram(['-c', read], { env: to }).finish()).to.equal('True\n');
     };
-    const earlier = { ...process.env, PYTHONPATH: V0_12.file('sdks/python/src') };
-    await pass('values + others', earlier, process.env);
+    const earlier = { ...process.env, PYTHONPATH: PREVIOUS_RELEASE.file('sdks/python/src') };
+    await pass('values', earlier, process.env);
     await pass('values', process.env, earlier);
   });
 

@@ -174,13 +174,7 @@ for (const store of ['postgres', 'redis']) {
         (await run('holdfast servers')).split(` ${PREVIOUS_RELEASE.version} `).length - 1;
 
       install('holdfast-server', PREVIOUS_RELEASE.program);
-      const [start = ''] = /^start\(\).*^\}/ms.exec(blocksBelow('Start the servers', 'sh').join('')) ?? [];
-      const [, flag = '', node] = /In place of `(.*?)`, start .* with `(.*?)`/.exec(pageText(UPGRADING)) ?? [];
-      const oldStart = start.replace(`holdfast-server ${flag}`, `${node} node_modules/.bin/holdfast-server`);
-      const jobNames = ['billing', 'billing/tick/*', 'intent:holdfast-job/billing@*'];
-      const rules = jobNames.map((name) => `app acquire default/${name}`).join('\n');
-      writeFileSync(join(folder, 'permissions'), readFile('permissions').replace(/^app +schedule .*$/m, rules));
-      await run(oldStart, ...blocksBelow('Rolling deploys', 'sh'));
+      await run(...blocksBelow('Rolling deploys', 'sh'));
       expect(await countOldServers()).to.equal(2);
       install('holdfast-server', SERVER);
       const check = blocksOf('', pageText(UPGRADING)).map(({ text }) => text);

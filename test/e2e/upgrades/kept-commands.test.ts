@@ -1,6 +1,3 @@
-import { mkdtemp, rm, writeFile } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
 import { expect } from 'chai';
 import { Deployment } from '#support/deployment.js';
 import { type CommandRun, runHoldfast } from '#support/holdfast-command.js';
@@ -16,33 +13,28 @@ describe('the records of holdfast once beside the previous release', () => {
     for (const cleanup of cleanups.splice(0).reverse()) await cleanup();
   });
 
-  it('outlast --intents-keep on PostgreSQL, unless the previous release has begun them (S7)', async () => {
+  it('outlast --intents-keep on PostgreSQL, whichever release has begun them (S7)', async () => {
     const deployment = await new Deployment({ store: 'postgres' }).start();
     cleanups.push(() => deployment.stop());
     const current = await deployment.addServer();
     const previous = await deployment.addServer({ program: PREVIOUS_RELEASE.program });
-    await once(current, 'kept', 'first');
-    expect((await once(previous, 'expiring', 'first')).stderr).to.include('record will expire');
+    await once(current, 'new', 'first');
+    await once(previous, 'old', 'first');
     await deployment.database.client.query(`update holdfast.intents set finished_at = finished_at - interval '1 year'`);
-    for (const server of [previous, current]) expect((await once(server, 'kept', 'second')).stdout).to.equal('first\n');
-    expect((await once(current, 'expiring', 'second')).stdout).to.equal('second\n');
+    for (const server of [previous, current]) {
+      for (const key of ['new', 'old']) expect((await once(server, key, 'second')).stdout).to.equal('first\n');
+    }
   });
 
-  it('survive a rollback of the embedded store, at which an import warns (S7)', async () => {
+  it('survive a rollback of the embedded store (S7)', async () => {
     const first = await startServer();
     cleanups.push(() => first.stop());
-    const folder = await mkdtemp(join(tmpdir(), 'holdfast-kept-'));
-    cleanups.push(() => rm(folder, { recursive: true }));
-    const file = join(folder, 'export');
     await once(first, 'kept', 'first');
-    await writeFile(file, (await runHoldfast(['intents', 'export'], { server: first.address })).stdout);
     await first.kill();
 
     const previous = await PREVIOUS_RELEASE.startServer({ dataDir: first.dataDir });
     cleanups.push(() => previous.kill());
     expect((await once(previous, 'kept', 'second')).stdout).to.equal('first\n');
-    const imported = await runHoldfast(['intents', 'import', file], { server: previous.address });
-    expect(imported.stderr).to.include('records will expire');
     await previous.kill();
 
     const current = await startServer({ dataDir: first.dataDir, args: ['--intents-keep', '1s'] });

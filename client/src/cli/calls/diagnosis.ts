@@ -22,26 +22,16 @@ const SEVERITIES: ReadonlyMap<Symptom_Severity, Symptom['severity']> = new Map([
   [Symptom_Severity.SEVERITY_WARNING, 'warning'],
 ]);
 
-const RECORDS_UNCHECKED: Symptom = {
-  severity: 'warning',
-  subject: 'jobs and idempotency keys',
-  cause: 'unchecked',
-  finding: 'not checked: the server that answered is too old for that',
-  remedy: 'upgrade the servers; until then, see holdfast jobs and holdfast intents --unfinished --all-namespaces',
-};
-
 /**
  * Runs a server's diagnostics. `deadline` limits connecting, in wall-clock milliseconds.
  *
  * @throws HoldfastError; an `UnavailableError` on timeout.
  */
 export async function diagnose(server: Destination, deadline: number): Promise<readonly Symptom[]> {
-  const { checksRecords, symptoms } = await queryServer<DiagnoseResponse>(
-    server,
-    deadline,
-    (service, metadata, options, done) => service.diagnose({ allowPartial: true }, metadata, options, done),
+  const { symptoms } = await queryServer<DiagnoseResponse>(server, deadline, (service, metadata, options, done) =>
+    service.diagnose({ allowPartial: true }, metadata, options, done),
   );
-  return [...symptoms.map(symptom), ...(checksRecords ? [] : [RECORDS_UNCHECKED])];
+  return symptoms.map(symptom);
 }
 
 function symptom({ severity, servers, preventsGrants, cause, ...rest }: WireSymptom): Symptom {

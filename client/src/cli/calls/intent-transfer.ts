@@ -33,8 +33,6 @@ const utf8 = new TextDecoder('utf-8', { ignoreBOM: true });
  * `import`, which move them to another store. Methods reject with a `HoldfastError`.
  */
 export class IntentTransfer {
-  /** Whether a server has been sent a record's own retention period, and did not know that field. */
-  hasIgnoredKeep = false;
   #hasAnswered = false;
 
   private constructor(
@@ -87,12 +85,11 @@ export class IntentTransfer {
   }
 
   async #importBatch(batch: readonly ServerIntent[]): Promise<[ServerIntent, ImportOutcome][]> {
-    const { outcomes, knowsKeepMs } = await this.#call(
+    const { outcomes } = await this.#call(
       IdempotencyServiceService.import,
       { intents: batch.map(wireIntent) },
       ImportResponse,
     );
-    this.hasIgnoredKeep ||= !knowsKeepMs && batch.some(({ keepMs }) => keepMs !== undefined);
     return batch.map((intent, index) => [intent, OUTCOMES.get(outcomes[index]) ?? 'conflict']);
   }
 

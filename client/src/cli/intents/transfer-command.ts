@@ -68,10 +68,6 @@ async function importAll(
     const message = `import conflict: kept the server's different record of ${quoted(key)} in ${quoted(namespace)}`;
     logger.log('conflict', message, { namespace, key });
   }
-  if (transfer.hasIgnoredKeep) {
-    const message = 'records will expire: the server keeps those of holdfast once only for its --intents-keep';
-    logger.log('keep_ignored', `${message}; import into an upgraded server instead`);
-  }
   const { expired } = counts;
   if (expired > 0) {
     const message = `expired records: ${expired} can run again; to keep them, raise --intents-keep and import again`;

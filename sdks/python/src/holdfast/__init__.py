@@ -60,5 +60,4 @@ __all__ = [
     "check_sequencer",
 ]
 
-_pickles.register_old_modules()
 _pickles.use_public_names(Answer, CatchUp, Done, Holder, NameHolder, NameState, NotDone, Tick, Tls)

@@ -37,13 +37,11 @@ type step struct {
 	Fingerprint, Result                            json.RawMessage
 }
 
-var noCatchUp *holdfast.CatchUp
-
 func (s step) catchUp() *holdfast.CatchUp {
 	if s.OmitsCatchUp {
 		return nil
 	} else if s.Within == 0 {
-		return noCatchUp
+		return holdfast.NoCatchUp
 	}
 	return &holdfast.CatchUp{Within: seconds(s.Within), Since: time.UnixMilli(s.Since), RetryUnknown: s.IfUnknown == "retry"}
 }

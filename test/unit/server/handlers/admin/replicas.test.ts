@@ -51,8 +51,8 @@ describe('admin handlers on three replicas', () => {
       return symptoms.flatMap(({ finding, subject }) => (finding.startsWith('server too old') ? subject : []));
     };
     for (const [index, version] of [
-      [1, '0.15.0'],
-      [2, '0.16.0'],
+      [1, '0.16.0'],
+      [2, '0.17.0'],
     ] as const) {
       admins[index].replicas.leave();
       await pass();
@@ -67,7 +67,7 @@ describe('admin handlers on three replicas', () => {
     ];
     const done = async () => ({ kind: 'done', message: 'changed' });
     Object.assign(nodes, { members: { reconfigure: done, replace: done }, report: () => [{ id: 'a' }] });
-    for (const refusal of await changes()) expect(refusal).to.include('server too old: host-1 runs 0.15.0');
+    for (const refusal of await changes()) expect(refusal).to.include('server too old: host-1 runs 0.16.0');
     admins[1].replicas.leave();
     await pass();
     expect(await changes()).to.deep.equal(Array(2).fill({ message: 'changed' }));

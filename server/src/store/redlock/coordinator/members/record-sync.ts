@@ -26,11 +26,6 @@ export interface RecordSyncPorts {
 }
 
 const VOTES: VotingStatus = { votes: true };
-/**
- * Pseudo node ids in a server's list of reachable members. Only the previous release reads them: beside a server
- * without them, it copies no locks to a restarted node, and warns of every large change of nodes.
- */
-const ABILITIES: readonly NodeId[] = ['*masks', '*paces'];
 const SERVER_BYTES = 8;
 /** A group's foreign record is discarded when none of its servers has been seen for this long. They poll every 2 s. */
 const ABANDONED_MS = 5_000;
@@ -199,8 +194,7 @@ export class RecordSync {
     const maxTtlMs = Math.max(this.#maxTtlFor(member), sees.includes(member.node.id) ? 0 : this.#greatestTtlMs);
     const keyTemplate = this.view.conflict() === undefined ? settings.keyTemplate : undefined;
     const group = settings.group && { sentinels: settings.group.sentinels, keyTemplate };
-    const abilities = sees.length > 0 && group === undefined ? ABILITIES : [];
-    return { maxTtlMs, server: this.#server, sees: [...sees, ...abilities], ...group };
+    return { maxTtlMs, server: this.#server, sees, ...group };
   }
 
   /** Returns the voting members that this server reaches. */
