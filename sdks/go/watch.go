@@ -89,7 +89,7 @@ func (c *Client) watch(
 // follow keeps the state current across calls and servers.
 func (c *Client) follow(ctx context.Context, request unary.WatchRequest, state *watchState) error {
 	retry := c.transport.NewRetry()
-	interrupted := c.now()
+	interrupted, wasRefused := c.now(), false
 	for ctx.Err() == nil {
 		state.begin()
 		err := c.transport.Stream(ctx, retry.Begin(), request, state.apply)
@@ -105,10 +105,12 @@ func (c *Client) follow(ctx context.Context, request unary.WatchRequest, state *
 			}
 			break
 		}
-		if wasCurrent && err.Reason == "UNAUTHENTICATED" {
-			// The access token has expired during the call, and the next call gets a new one.
+		isRefused := err.Reason == "UNAUTHENTICATED"
+		if isRefused && (wasCurrent || !wasRefused) {
+			// The access token has expired or been rotated, and the next call gets a new one.
 			err.Kind = ErrUnavailable
 		}
+		wasRefused = isRefused
 		if err := retry.Pause(ctx, err, true); err != nil {
 			return errorFrom(err)
 		}

@@ -85,7 +85,8 @@ export class Link {
   /** Targets that rejected the session permanently since it was last accepted. */
   readonly #refusing = new Set<number>();
   #wasAccepted = false;
-  #waitsForToken = false;
+  /** How many more refusals of the token are retried before a first connection. Each attempt reloads the token. */
+  #tokenRetries = 1;
   /** How many accepted streams in a row were dismissed. */
   #dismissals = 0;
   readonly #leaveDismissed = new Alarm(() => {
@@ -106,7 +107,7 @@ export class Link {
   }
 
   start(waitsForToken: boolean): void {
-    this.#waitsForToken = waitsForToken;
+    if (waitsForToken) this.#tokenRetries = Number.POSITIVE_INFINITY;
     this.#dial();
   }
 
@@ -299,7 +300,7 @@ export class Link {
       this.#dialing = undefined;
     }
     if (this.#dialing === undefined) this.#attemptTimeout.stop();
-    if (this.#current === undefined && this.#isPermanent(end) && this.#recordRejection(connection)) {
+    if (this.#current === undefined && !this.#mayRetry(end) && this.#recordRejection(connection)) {
       this.events.refused(end);
       return;
     }
@@ -316,8 +317,12 @@ export class Link {
     }
   }
 
-  #isPermanent(end: StreamEnd): boolean {
-    return isPermanent(end, this.#wasAccepted) && !(this.#waitsForToken && end.failure?.reason === 'UNAUTHENTICATED');
+  /** Returns whether another attempt at the same target may succeed, and counts a refusal of the token. */
+  #mayRetry(end: StreamEnd): boolean {
+    if (!isPermanent(end, this.#wasAccepted)) return true;
+    if (end.failure?.reason !== 'UNAUTHENTICATED') return false;
+    this.#tokenRetries -= 1;
+    return this.#tokenRetries >= 0;
   }
 
   /** Counts a failed attempt to leave a draining server, and returns whether to stop trying. */

@@ -12,7 +12,10 @@ export interface AccessOptions {
    * Default: no TLS.
    */
   readonly tls?: boolean | TlsOptions | (() => TlsOptions | PromiseLike<TlsOptions>) | undefined;
-  /** The access token. A function is called for each connection, so tokens can be rotated. Default: none. */
+  /**
+   * The access token. A function is called for each connection and after a refusal, so tokens can be rotated. Default:
+   * none.
+   */
   readonly token?: string | (() => string | PromiseLike<string>) | undefined;
 }
 

@@ -50,15 +50,20 @@ export class AdminClient {
   /** Rejects with a `HoldfastError`. `deadline` is by the wall clock, in milliseconds. */
   call<Response>(deadline: number, begin: AdminCall<Response>): Promise<Response> {
     const { client, auth } = this;
-    return new Promise((resolve, reject) => {
-      const call = begin(client, auth.metadata, { deadline }, (error, response) => {
-        // Makes the next client try the host's other addresses first.
-        this.rotation?.leave(call.getPeer());
-        if (error === null) resolve(response);
-        else if (isUnknownMethod(error)) reject(new ProtocolError(`call not served: ${error.details}`));
-        else reject(errorFromEnd(auth.endOf(error, false)));
-      });
-    });
+    return auth.call<Response>(
+      deadline,
+      (metadata, options, done) => {
+        const call = begin(client, metadata, options, (error, response) => {
+          // Makes the next client try the host's other addresses first.
+          this.rotation?.leave(call.getPeer());
+          done(error, response);
+        });
+      },
+      (error) =>
+        isUnknownMethod(error)
+          ? new ProtocolError(`call not served: ${error.details}`)
+          : errorFromEnd(auth.endOf(error, false)),
+    );
   }
 
   /**

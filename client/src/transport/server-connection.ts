@@ -1,6 +1,7 @@
-import type { CallOptions, Client, Metadata, ServiceError, StatusObject } from '@grpc/grpc-js';
+import type { CallOptions, Client, ClientUnaryCall, Metadata, ServiceError, StatusObject } from '@grpc/grpc-js';
 import {
   type DeclareJobRequest,
+  type DeclareJobResponse,
   type GetHoldersRequest,
   type GetHoldersResponse,
   type GetTicksRequest,
@@ -43,44 +44,51 @@ export class ServerConnection {
 
   /** Rejects with a `HoldfastError`. `deadline` is by the wall clock, in milliseconds. */
   call<Response>(deadline: number, begin: ServerCall<Response>): Promise<Response> {
-    return new Promise((resolve, reject) => {
-      begin(this.#client, this.auth.metadata, { deadline }, (error, response) => {
-        if (error === null) resolve(response);
-        else reject(this.#errorFrom(error, 'IdempotencyService'));
-      });
-    });
+    return this.auth.call<Response>(
+      deadline,
+      (...rest) => begin(this.#client, ...rest),
+      (error) => this.#errorFrom(error, 'IdempotencyService'),
+    );
   }
 
   /** Like `call`, for `LockService.GetHolders`. */
   getHolders(deadline: number, request: GetHoldersRequest): Promise<GetHoldersResponse> {
-    return new Promise((resolve, reject) => {
-      this.#lockService().getHolders(request, this.auth.metadata, { deadline }, (error, response) => {
-        if (error === null) resolve(response);
-        else reject(this.#errorFrom(error, 'LockService'));
-      });
-    });
+    return this.auth.call<GetHoldersResponse>(
+      deadline,
+      (...rest) => this.#lockService().getHolders(request, ...rest),
+      (error) => this.#errorFrom(error, 'LockService'),
+    );
   }
 
   /** Like `call`, for `ScheduleService.GetTicks`. */
   getTicks(deadline: number, request: GetTicksRequest): Promise<GetTicksResponse> {
-    return new Promise((resolve, reject) => {
-      this.#scheduleService().getTicks(request, this.auth.metadata, { deadline }, (error, response) => {
-        if (error === null) resolve(response);
-        else reject(this.#errorFrom(error, 'ScheduleService'));
-      });
-    });
+    return this.auth.call<GetTicksResponse>(
+      deadline,
+      (...rest) => this.#scheduleService().getTicks(request, ...rest),
+      (error) => this.#errorFrom(error, 'ScheduleService'),
+    );
   }
 
   /** Resolves to whether `ScheduleService.DeclareJob` has succeeded. An open call would keep the process alive. */
-  declareJob(deadline: number, request: DeclareJobRequest, signal: AbortSignal): Promise<boolean> {
-    return new Promise((resolve) => {
-      const call = this.#scheduleService().declareJob(request, this.auth.metadata, { deadline }, (error) => {
-        signal.removeEventListener('abort', cancel);
-        resolve(error === null);
-      });
-      const cancel = (): void => call.cancel();
-      signal.addEventListener('abort', cancel);
-    });
+  async declareJob(deadline: number, request: DeclareJobRequest, signal: AbortSignal): Promise<boolean> {
+    let call: ClientUnaryCall | undefined;
+    const cancel = (): void => call?.cancel();
+    signal.addEventListener('abort', cancel);
+    try {
+      await this.auth.call<DeclareJobResponse>(
+        deadline,
+        (...rest) => {
+          call = this.#scheduleService().declareJob(request, ...rest);
+          if (signal.aborted) cancel();
+        },
+        (error) => error,
+      );
+      return true;
+    } catch {
+      return false;
+    } finally {
+      signal.removeEventListener('abort', cancel);
+    }
   }
 
   /** Starts a watch and returns a function that cancels it. */

@@ -117,6 +117,7 @@ export class ServerRotation<Server> {
     }
   }
 
+  /** Sends a call to one server. Each call loads the access token anew, so one that is refused is repeated once. */
   async #try<Result>(
     index: number,
     send: Send<Server, Result>,
@@ -124,8 +125,16 @@ export class ServerRotation<Server> {
     signal: AbortSignal | undefined,
   ): Promise<Answer<Result>> {
     const { runtime, servers } = this;
-    const sentAt = { monotonicMs: runtime.nowMs(), wallMs: runtime.wallMs() };
-    return { result: await send(servers[index] as Server, { timeoutMs: Math.ceil(callMs), signal }), sentAt };
+    const ask = async (): Promise<Answer<Result>> => {
+      const sentAt = { monotonicMs: runtime.nowMs(), wallMs: runtime.wallMs() };
+      return { result: await send(servers[index] as Server, { timeoutMs: Math.ceil(callMs), signal }), sentAt };
+    };
+    try {
+      return await ask();
+    } catch (error) {
+      if (!(error instanceof HoldfastError && error.reason === 'UNAUTHENTICATED')) throw error;
+      return await ask();
+    }
   }
 
   /** Moves on to the next server, unless another call that failed at this server has already done so. */

@@ -83,6 +83,16 @@ func NewTransport(settings Settings) *Transport {
 // Close closes the transport's connections.
 func (t *Transport) Close() { t.wire.close() }
 
+// send makes one try of a call. Each request loads the token anew, so one whose token is refused, as after a rotation,
+// is repeated once.
+func (t *Transport) send(ctx context.Context, to *Server, c Call) *Error {
+	err := t.wire.send(ctx, to, c)
+	if err != nil && err.Reason == "UNAUTHENTICATED" && t.Token != nil {
+		return t.wire.send(ctx, to, c)
+	}
+	return err
+}
+
 func IsLocal(u *url.URL) bool {
 	return strings.EqualFold(u.Hostname(), "localhost") || net.ParseIP(u.Hostname()).IsLoopback()
 }

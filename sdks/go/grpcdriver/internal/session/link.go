@@ -305,8 +305,17 @@ func (s *Session) onFailedAttempt(failure *driver.Failure) {
 	if s.refusals++; failure.IsTransient || mayPass {
 		s.refusals = 0
 	}
+	maxRefusals := len(s.options.Servers)
+	if failure.Reason == "UNAUTHENTICATED" {
+		// The second attempt reloads the token, which may just have been rotated.
+		maxRefusals = max(maxRefusals, 2)
+	}
+	isFinal := s.refusals >= maxRefusals
+	if isFinal {
+		s.refusals = 0
+	}
 	for r := range s.pending {
-		if s.refusals >= len(s.options.Servers) || s.failures >= s.minTries() && s.isOver(r) {
+		if isFinal || s.failures >= s.minTries() && s.isOver(r) {
 			s.fail(r, failure)
 		}
 	}

@@ -263,6 +263,19 @@ func TestARefusalEndsWaitsUnlessCredentialsHaveWorked(t *testing.T) {
 	equal(f, h.story(), "")
 }
 
+func TestTheOnlyServerGetsASecondAttemptAfterARefusedToken(t *testing.T) {
+	f := start(t, "a")
+	f.onDial = func(w *wire) { w.Ended(&driver.Failure{Reason: "UNAUTHENTICATED"}) }
+	for requests := 1; requests <= 2; requests++ {
+		h := f.request(driver.Request{Wait: never})
+		for h.failure == nil {
+			f.pass(ms)
+		}
+		equal(f, h.story(), "failed:UNAUTHENTICATED")
+		equal(f, len(f.wires), 2*requests)
+	}
+}
+
 func TestAServerThatWouldIgnoreFieldsGetsNoRequest(t *testing.T) {
 	f := start(t, "a")
 	f.onDial = func(w *wire) {

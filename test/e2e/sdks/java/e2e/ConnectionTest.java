@@ -14,8 +14,10 @@ import java.nio.charset.StandardCharsets;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.time.Duration;
+import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.concurrent.atomic.AtomicInteger;
 import java.util.function.Supplier;
 import java.util.logging.Level;
 import java.util.logging.Logger;
@@ -142,6 +144,22 @@ class ConnectionTest extends Fixture {
         assertThatThrownBy(() -> rotating.acquire(name)).isInstanceOf(RefusedException.class);
         Files.writeString(file, Files.readString(FILES.resolve("token")));
         rotating.acquire(name).close();
+    }
+
+    @Test
+    void reloadsARefusedTokenOnceForEveryKindOfCall() throws IOException {
+        String current = Files.readString(FILES.resolve("token"));
+        var staleLoads = new AtomicInteger();
+        Supplier<String> supplier = () -> staleLoads.getAndDecrement() > 0 ? "withdrawn" : current;
+        Holdfast rotating = own(secure("sec1").accessToken(supplier).build());
+        List<Runnable> calls = List.of(
+                () -> rotating.checkConnection(PATIENCE), () -> rotating.holders(name), () -> rotating.acquire(name));
+        for (Runnable call : calls) {
+            staleLoads.set(2);
+            assertThatThrownBy(call::run).isInstanceOf(RefusedException.class);
+            staleLoads.set(1);
+            call.run();
+        }
     }
 
     @Test

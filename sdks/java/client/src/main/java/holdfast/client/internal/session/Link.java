@@ -307,8 +307,13 @@ final class Link {
         session.leases.reportObstacle(cause);
         boolean mayPass = cause.isTransient() || (wasAccepted && ROTATION_REASONS.contains(cause.reason()));
         refusals = mayPass ? 0 : refusals + 1;
+        // The second attempt reloads the token, which may just have been rotated.
+        boolean isFinal = refusals >= (cause.is("UNAUTHENTICATED") ? Math.max(serverCount, 2) : serverCount);
+        if (isFinal) {
+            refusals = 0;
+        }
         for (Claim claim : List.copyOf(session.waits.pending)) {
-            if (refusals >= serverCount || (failures >= minTries() && claim.isWaitOver(session.now()))) {
+            if (isFinal || (failures >= minTries() && claim.isWaitOver(session.now()))) {
                 session.waits.fail(claim, cause);
             }
         }

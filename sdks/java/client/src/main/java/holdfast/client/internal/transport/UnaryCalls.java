@@ -3,6 +3,7 @@ package holdfast.client.internal.transport;
 import holdfast.client.internal.session.Failure;
 import io.grpc.CallOptions;
 import io.grpc.ConnectivityState;
+import io.grpc.Deadline;
 import io.grpc.ManagedChannel;
 import io.grpc.Metadata;
 import io.grpc.MethodDescriptor;
@@ -20,7 +21,10 @@ import java.util.function.Consumer;
 import javax.net.ssl.SSLContext;
 import org.jspecify.annotations.Nullable;
 
-/** Makes single tries of unary calls. They share one channel until a try fails, and then move to the next address. */
+/**
+ * Makes single tries of unary calls. They share one channel until a try fails, and then move to the next address. A try
+ * whose token is refused, as after a rotation, reloads the token and is repeated once, within its first deadline.
+ */
 public final class UnaryCalls {
     /** A server stores one declaration of a job at a time, so a fleet that starts has to queue. */
     public static final int BACKGROUND_TIMEOUT_SECONDS = 30;
@@ -49,12 +53,7 @@ public final class UnaryCalls {
     /** Resolves names and reads credentials with {@code preparer}, which may block, and then calls on the loop. */
     public <Q, R> void start(
             MethodDescriptor<Q, R> method, Q request, Executor preparer, Consumer<Answer<R>> onAnswer) {
-        var attempt = new Attempt<>(method, request, false, onAnswer);
-        try {
-            preparer.execute(attempt::prepare);
-        } catch (RejectedExecutionException busy) {
-            attempt.onError(busy);
-        }
+        new Attempt<>(method, request, false, onAnswer).start(preparer);
     }
 
     /** Starts a call whose failure moves no other call, and reports whether it succeeds. This may block. */
@@ -95,12 +94,22 @@ public final class UnaryCalls {
         private final Q request;
         private final boolean isBackground;
         private final Consumer<Answer<R>> onAnswer;
+        private @Nullable Deadline deadline;
+        private boolean isRepetition;
 
         Attempt(MethodDescriptor<Q, R> method, Q request, boolean isBackground, Consumer<Answer<R>> onAnswer) {
             this.method = method;
             this.request = request;
             this.isBackground = isBackground;
             this.onAnswer = onAnswer;
+        }
+
+        void start(Executor preparer) {
+            try {
+                preparer.execute(this::prepare);
+            } catch (RejectedExecutionException busy) {
+                onError(busy);
+            }
         }
 
         void prepare() {
@@ -128,8 +137,11 @@ public final class UnaryCalls {
                 onAnswer.accept(new Answer<>(null, Failure.unavailable("client closed"), false));
                 return;
             }
-            int timeout = isBackground ? BACKGROUND_TIMEOUT_SECONDS : TIMEOUT_SECONDS;
-            var options = CallOptions.DEFAULT.withDeadlineAfter(timeout, TimeUnit.SECONDS);
+            if (deadline == null) {
+                deadline =
+                        Deadline.after(isBackground ? BACKGROUND_TIMEOUT_SECONDS : TIMEOUT_SECONDS, TimeUnit.SECONDS);
+            }
+            var options = CallOptions.DEFAULT.withDeadline(deadline);
             var call = MetadataUtils.newAttachHeadersInterceptor(headers)
                     .interceptCall(method, options, channelFor(server, chosen));
             ClientCalls.asyncUnaryCall(call, request, this);
@@ -149,6 +161,13 @@ public final class UnaryCalls {
                 turn.compareAndSet(ownTurn, ownTurn + 1);
             }
             Failure failure = dialer.describe(server, error);
+            if (failure.is("UNAUTHENTICATED") && !isRepetition) {
+                var repetition = new Attempt<>(method, request, isBackground, onAnswer);
+                repetition.isRepetition = true;
+                repetition.deadline = deadline;
+                repetition.start(dialer.loop.connectors);
+                return;
+            }
             boolean isUnimplemented = Status.fromThrowable(error).getCode() == Status.Code.UNIMPLEMENTED;
             onAnswer.accept(new Answer<>(null, failure, isUnimplemented && failure.is("")));
         }
