@@ -1,4 +1,4 @@
-import { Command, CommanderError, Option } from 'commander';
+import { Command, CommanderError, InvalidArgumentError, Option } from 'commander';
 import { environmentNameOf, flagOf, groupOf, OPTION_NAMES, OPTIONS, type OptionName } from './options.js';
 
 interface GivenSettings {
@@ -70,7 +70,14 @@ export function readCommandLine(args: readonly string[], version: string): Comma
     '--check',
     'Check the configuration, store and listen addresses, print the effective settings, and exit.',
   );
-  command.option('--settings <path>', 'Read variables from a file of NAME=value lines. The environment wins over it.');
+  command.option(
+    '--settings <path>',
+    'Read variables from a file of NAME=value lines. The environment wins over it.',
+    (path, earlier) => {
+      if (earlier === undefined) return path;
+      throw new InvalidArgumentError('Only one file is read: join the files.');
+    },
+  );
   for (const name of COMMON_OPTIONS) command.addOption(commandOption(name, 'Common settings'));
   for (const name of OPTION_NAMES) {
     if (!COMMON_OPTIONS.includes(name)) command.addOption(commandOption(name, groupOf(name)));
