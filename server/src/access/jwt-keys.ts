@@ -1,4 +1,11 @@
-import { createLocalJWKSet, createRemoteJWKSet, errors, type JSONWebKeySet, type JWTVerifyGetKey } from 'jose';
+import {
+  createLocalJWKSet,
+  createRemoteJWKSet,
+  customFetch,
+  errors,
+  type JSONWebKeySet,
+  type JWTVerifyGetKey,
+} from 'jose';
 import { errorCode } from '../core/error-code.js';
 import type { Clock, Timer } from '../core/ports/index.js';
 import { decodeTextFile } from './text-file.js';
@@ -76,7 +83,7 @@ export class FetchedKeys implements JwtKeySource {
     private readonly url: URL,
     private readonly clock: Pick<Clock, 'after' | 'nowMs'>,
   ) {
-    this.#remote = createRemoteJWKSet(url, { timeoutDuration: FETCH_TIMEOUT_MS });
+    this.#remote = createRemoteJWKSet(url, { timeoutDuration: FETCH_TIMEOUT_MS, [customFetch]: fetchOrNameStatus });
   }
 
   /** Fetches the keys and starts the periodic refresh. */
@@ -134,7 +141,17 @@ export class FetchedKeys implements JwtKeySource {
   }
 }
 
+/** Rejects with the HTTP status, which jose's own error leaves out. */
+async function fetchOrNameStatus(url: string, options: RequestInit): Promise<Response> {
+  const response = await fetch(url, options);
+  if (response.status === 200) return response;
+  await response.body?.cancel();
+  const remedy = response.headers.has('location') ? ', a redirect: give the final URL' : '';
+  throw new InvalidFileError(`answered with HTTP status ${response.status}${remedy}`);
+}
+
 function describeFetchError(error: unknown): string {
+  if (error instanceof InvalidFileError) return error.message;
   if (error instanceof errors.JWKSTimeout) return `has not answered within ${FETCH_TIMEOUT_MS} ms`;
   if (error instanceof errors.JOSEError) return 'did not answer with a JSON Web Key Set that has keys';
   const { cause } = error as Error;

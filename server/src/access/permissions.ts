@@ -1,3 +1,4 @@
+import { unescape as unescapeLeniently } from 'node:querystring';
 import type { IdentityLimits } from '../core/model/quotas.js';
 import {
   EVERYTHING,
@@ -11,7 +12,7 @@ import { jobKey } from '../idempotency/job-entry.js';
 import { IDENTITY_FORM, isIdentity } from './identity.js';
 import { intentLeaseName, intentName } from './intent-names.js';
 import { parseLimits } from './limits.js';
-import { decodeTextFile } from './text-file.js';
+import { parseLines } from './text-file.js';
 import { InvalidFileError } from './watched-files.js';
 
 /** The permissions: to acquire leases, to see their holders, and to run admin commands. */
@@ -93,24 +94,43 @@ const SCHEDULE = 'schedule';
 
 /** Reads a file of lines like `invoicer acquire,inspect default/orders/*`; `#` begins a comment. */
 export function readPermissions(path: string, content: Buffer): Permissions {
-  const lines = decodeTextFile(path, content).split('\n');
-  const rules: Rule[] = [];
-  const limits: LimitRule[] = [];
-  for (const [index, line] of lines.entries()) {
-    const words = line
-      .replace(/(^|\s)#.*$/s, '')
-      .trim()
-      .split(/\s+/);
-    if (words.length === 1 && words[0] === '') continue;
-    try {
-      if (words[1]?.toLowerCase() === LIMIT) limits.push(parseLimitRule(words));
-      else rules.push(...parseRules(words));
-    } catch (error) {
-      if (error instanceof RuleSyntaxError) throw new InvalidFileError(`line ${index + 1} of ${path} ${error.message}`);
-      throw error;
-    }
-  }
-  return new Permissions(rules, limits);
+  const { valid, problem } = parseLines(path, content, parseLine);
+  if (problem !== undefined) throw new InvalidFileError(problem);
+  const entries = valid.flat();
+  return new Permissions(
+    entries.filter((entry) => 'verbs' in entry),
+    entries.filter((entry) => 'limits' in entry),
+  );
+}
+
+/**
+ * Returns what both the previous permissions and an invalid file grant, with the previous limits. An identity with an
+ * invalid line keeps all its rules, because that line may be any of them.
+ */
+export function narrowPermissions(previous: Permissions, content: Buffer): Permissions {
+  const { valid, invalid, seemsComplete } = parseLines('', content, parseLine);
+  if (!seemsComplete) return previous;
+  const written = new Permissions(valid.flat().filter((entry) => 'verbs' in entry));
+  const doubtful = new Set(invalid.map((text) => unescapeLeniently(text.replace(/\s.*/s, ''))));
+  const kept = previous.rules.flatMap((rule) =>
+    doubtful.has(rule.identity ?? EVERYTHING) ? rule : grantedPart(rule, written),
+  );
+  // A rule that the edit has made narrower applies in its new form.
+  const rules = [...kept, ...written.rules.flatMap((rule) => grantedPart(rule, previous))];
+  return new Permissions([...new Map(rules.map((rule) => [formatRule(rule), rule])).values()], previous.limits);
+}
+
+/** Reduces a rule to the verbs that `permissions` grants on all its names. No identity has the empty name. */
+function grantedPart(rule: Rule, permissions: Permissions): readonly Rule[] {
+  const covers = (outer: Rule): boolean =>
+    isInRange(outer, rule.namespace ?? '', rule.name) && (outer.isPrefix || !rule.isPrefix);
+  const verbs = [...rule.verbs].filter((verb) => permissions.rulesFor(rule.identity ?? '', verb).some(covers));
+  return verbs.length === 0 ? [] : [{ ...rule, verbs: new Set(verbs) }];
+}
+
+function parseLine(text: string): readonly (Rule | LimitRule)[] {
+  const words = text.split(/\s+/);
+  return words[1]?.toLowerCase() === LIMIT ? [parseLimitRule(words)] : parseRules(words);
 }
 
 /** Formats a rule in the syntax of the permissions file. */

@@ -1,5 +1,6 @@
 import { hash, randomBytes } from 'node:crypto';
-import { decodeTextFile } from './text-file.js';
+import { RuleSyntaxError } from '../core/name-range.js';
+import { type ParsedLines, parseLines } from './text-file.js';
 import { InvalidFileError } from './watched-files.js';
 
 /** Lets secret scanners recognise a leaked token. */
@@ -37,21 +38,33 @@ export function tokenHash(token: string): string {
 
 /** Parses lines like `invoicer sha256:9f86…`; `#` begins a comment. Errors never quote the content. */
 export function readTokens(path: string, content: Buffer): TokenNames {
+  const { valid, problem } = parseTokens(path, content);
+  if (problem !== undefined) throw new InvalidFileError(problem);
+  return new Map(valid);
+}
+
+/** Returns the previous tokens whose hashes an invalid file still contains, outside its comments. */
+export function narrowTokens(previous: TokenNames, content: Buffer): TokenNames {
+  const { valid, invalid, seemsComplete } = parseTokens('', content);
+  if (!seemsComplete) return previous;
+  const present = new Set(valid.map(([digits]) => digits));
+  // The lookahead finds a hash that is joined to other digits, as it is after `sha256` without the colon.
+  for (const [, digits = ''] of invalid.join().matchAll(/(?=([0-9a-f]{64}))/gi)) present.add(digits.toLowerCase());
+  return new Map([...previous].filter(([digits]) => present.has(digits)));
+}
+
+function parseTokens(path: string, content: Buffer): ParsedLines<readonly [digits: string, name: string]> {
   const names = new Map<string, string>();
-  const lines = decodeTextFile(path, content).split('\n');
-  for (const [index, line] of lines.entries()) {
-    const text = line.replace(/(^|\s)#.*$/s, '').trim();
-    if (text === '') continue;
-    const refuse = (problem: string): never => {
-      throw new InvalidFileError(`line ${index + 1} of ${path} ${problem}`);
-    };
+  const refuse = (problem: string): never => {
+    throw new RuleSyntaxError(problem);
+  };
+  return parseLines(path, content, (text) => {
     const [, name = '', digits = ''] = /^(\S+)\s+sha256:([0-9a-f]{64})$/i.exec(text) ?? refuse(wrongForm(text));
     if (!isTokenName(name)) refuse(`begins with a name that is not ${NAME_FORM}`);
-    const known = names.get(digits.toLowerCase());
-    if (known !== undefined && known !== name) refuse('has the token of another name: each needs its own');
-    names.set(digits.toLowerCase(), name);
-  }
-  return names;
+    if (names.getOrInsert(digits.toLowerCase(), name) !== name)
+      refuse('has the token of another name: each needs its own');
+    return [digits.toLowerCase(), name];
+  });
 }
 
 function wrongForm(text: string): string {

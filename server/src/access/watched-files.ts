@@ -11,12 +11,14 @@ export interface WatchedFilesOptions<T> {
   readonly paths: readonly string[];
   /** Parses the contents, given in the order of `paths`. Throws an `InvalidFileError` if they are invalid. */
   readonly read: (contents: readonly Buffer[]) => T;
+  /** Returns what remains of the previous value beside a single file that stays invalid. By default, all of it does. */
+  readonly narrow?: (previous: T, content: Buffer) => T;
 }
 
 /** Receives the result of each reload. */
 export interface FileListener<T> {
   changed(value: T): void;
-  /** The reload failed and the previous value stays in force. Called once per problem. */
+  /** The reload failed and the previous value stays in force. Called once per problem, and after each `narrow`. */
   kept(problem: string): void;
 }
 
@@ -42,6 +44,7 @@ export class WatchedFiles<T> {
   /** The error of the previous load. An error becomes the reported `#problem` when it repeats. */
   #lastError: string | undefined;
   #problem: string | undefined;
+  #narrowedVersion: string | undefined;
   #listener: FileListener<T> | undefined;
   #timer: Timer | undefined;
   #stopped = false;
@@ -61,7 +64,7 @@ export class WatchedFiles<T> {
     return new WatchedFiles(options, await load(options), version);
   }
 
-  /** The last value that loaded successfully. */
+  /** The last value that loaded successfully, less what invalid files have withdrawn since. */
   get current(): T {
     return this.#current.value;
   }
@@ -106,7 +109,25 @@ export class WatchedFiles<T> {
       this.#listener?.changed(loaded.value);
     } catch (error) {
       if (!(error instanceof InvalidFileError)) throw error;
+      if (isUnchanged && version !== this.#narrowedVersion) await this.#narrow(version, error.message);
       this.#reportIfRepeated(error.message);
+    }
+  }
+
+  /** Applies the removals of an invalid file, so that a typo in one line keeps no leaked token alive. */
+  async #narrow(version: string, problem: string): Promise<void> {
+    const { narrow, paths } = this.options;
+    if (narrow === undefined) return;
+    try {
+      const value = narrow(this.current, await contentOf(paths[0] ?? ''));
+      if (version !== (await versionOf(paths))) return;
+      // Without contents, the next valid file counts as a change even if it is the previous one.
+      this.#current = { contents: [], value };
+      this.#narrowedVersion = version;
+      this.#problem = problem;
+      this.#listener?.kept(problem);
+    } catch (error) {
+      if (!(error instanceof InvalidFileError)) throw error;
     }
   }
 

@@ -17,11 +17,12 @@ import { formatLimits } from '../../access/limits.js';
 import {
   allowsIntentLease,
   formatRule,
+  narrowPermissions,
   type Permissions,
   RULE_FORM,
   readPermissions,
 } from '../../access/permissions.js';
-import { readTokens, type TokenNames } from '../../access/tokens.js';
+import { narrowTokens, readTokens, type TokenNames } from '../../access/tokens.js';
 import type { WatchedFiles } from '../../access/watched-files.js';
 import { flagOf } from '../../config/options.js';
 import type { ServerConfig } from '../../config/server-config.js';
@@ -82,13 +83,14 @@ export class Access {
           paths: certificatePaths(tls),
           read: (contents) => readCertificates(tls, contents, systemClock.wallMs()),
         })),
-      tokens === undefined ? undefined : await openWatchedFiles({ paths: [tokens], read }),
+      tokens === undefined ? undefined : await openWatchedFiles({ paths: [tokens], read, narrow: narrowTokens }),
       await openJwt(jwt, tokens === undefined && tls?.clientNames !== true),
       permissions === undefined
         ? undefined
         : await openWatchedFiles({
             paths: [permissions],
             read: ([content = Buffer.alloc(0)]) => readPermissions(permissions, content),
+            narrow: narrowPermissions,
           }),
       limits,
       tls,
@@ -250,7 +252,10 @@ export class Access {
         for (const listener of listeners) listener.recheckCallers?.();
         logger.log('tokens_renewed', { tokens: tokens.size });
       },
-      kept: (problem) => logger.log('tokens_kept', { cause: problem }),
+      kept: (problem) => {
+        for (const listener of listeners) listener.recheckCallers?.();
+        logger.log('tokens_kept', { cause: problem });
+      },
     });
     this.jwt?.keys.watch({
       changed: ({ count }) => {
@@ -264,7 +269,10 @@ export class Access {
         for (const listener of listeners) listener.permissionsChanged?.();
         logger.log('permissions_renewed', { rules: rules.length });
       },
-      kept: (problem) => logger.log('permissions_kept', { cause: problem }),
+      kept: (problem) => {
+        for (const listener of listeners) listener.permissionsChanged?.();
+        logger.log('permissions_kept', { cause: problem });
+      },
     });
   }
 

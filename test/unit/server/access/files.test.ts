@@ -1,10 +1,11 @@
-import { mkdirSync, renameSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import { mkdirSync, mkdtempSync, renameSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
 import { CertificateAuthority, type Issued } from '#support/certificate-authority.js';
 import { type Certificates, certificatePaths, readCertificates } from '../../../../server/src/access/certificates.js';
-import { readPermissions } from '../../../../server/src/access/permissions.js';
-import { makeToken, readTokens, tokenHash } from '../../../../server/src/access/tokens.js';
+import { formatRule, narrowPermissions, readPermissions } from '../../../../server/src/access/permissions.js';
+import { makeToken, narrowTokens, readTokens, tokenHash } from '../../../../server/src/access/tokens.js';
 import { WatchedFiles } from '../../../../server/src/access/watched-files.js';
 
 /** A manual clock that triggers one poll at a time and reports its completion. */
@@ -157,6 +158,11 @@ describe('The token file', () => {
     expect([first, second].map(({ token }) => names.get(tokenHash(token)))).to.deep.equal(['invoicer', 'reports']);
   });
 
+  it('may have CR line ends, like the permissions file', () => {
+    expect(read(`# tokens\r${makeToken('a').line}\r${makeToken('b').line}\r`).size).to.equal(2);
+    expect(() => readPermissions('may', Buffer.from('# rules\ra acquire *\r\r\nb\r'))).to.throw(/^line 3 of may/);
+  });
+
   it('must be UTF-8, like the other access files', () => {
     const { line, token } = makeToken('invoicer');
     const names = readTokens('tokens', Buffer.from(`\uFEFF${line} # für sie\r\n`));
@@ -183,4 +189,77 @@ describe('The token file', () => {
         .that.does.not.match(/hf_|[0-9a-f]{16}/);
     });
   }
+});
+
+describe('An invalid file of tokens', () => {
+  const [leaked, kept, fresh] = [makeToken('leaked').line, makeToken('kept').line, makeToken('fresh').line];
+  const before = Buffer.from(`${leaked}\n${kept}\n`);
+
+  for (const [what, text, names] of [
+    ['withdraws an absent token, and adds none', `${kept}\n${fresh}\ntypo\n`, 'kept'],
+    ['withdraws a token in a comment', `${kept}\n# ${leaked}\ntypo\n`, 'kept'],
+    ['keeps a token whose own line has the typo', `${fresh}\n${kept.replace(':', '').toUpperCase()}\n`, 'kept'],
+    ['withdraws nothing if no line is valid', 'typo\n', 'leaked,kept'],
+    ['withdraws nothing if it may be cut off', `${kept}\n${leaked.slice(0, 30)}`, 'leaked,kept'],
+  ] as const) {
+    it(what, () => {
+      expect([...narrowTokens(readTokens('', before), Buffer.from(text)).values()].join()).to.equal(names);
+    });
+  }
+
+  it('applies each edit once it has stayed, and a return to the previous file', async () => {
+    const folder = mkdtempSync(join(tmpdir(), 'holdfast-tokens-'));
+    const [path, clock, heard] = [join(folder, 'tokens'), new Looks(), [] as string[]];
+    writeFileSync(path, before);
+    const read = ([content = Buffer.alloc(0)]: readonly Buffer[]) => readTokens('tokens', content);
+    const file = await WatchedFiles.open({ clock, paths: [path], read, narrow: narrowTokens });
+    const note = (event: string) => () => void heard.push(`${event} ${[...file.current.values()]}`);
+    file.watch({ changed: note('changed'), kept: note('kept') });
+    for (const [content, polls] of [
+      [`typo\n${fresh}\n`, 1],
+      [Buffer.from(`${fresh}\nkäse\n`, 'latin1'), 3],
+      [`typo\n${kept}\n`, 3],
+      [`typo\n${fresh}\n`, 3],
+      [before, 1],
+    ] as const) {
+      writeFileSync(path, content);
+      for (let poll = 0; poll < polls; poll += 1) await clock.poll();
+    }
+    rmSync(folder, { recursive: true });
+    expect(heard).to.deep.equal(['kept leaked,kept', 'kept kept', 'kept ', 'changed leaked,kept']);
+  });
+});
+
+describe('An invalid file of permissions', () => {
+  const narrow = (before: string, after: string) =>
+    narrowPermissions(readPermissions('', Buffer.from(before)), Buffer.from(after));
+
+  for (const [what, before, after, rules] of [
+    [
+      'withdraws an absent rule, and adds none',
+      'a acquire *\nb admin *',
+      'a acquire *\nc admin *\ntypo\n',
+      'a acquire *',
+    ],
+    ['withdraws an absent verb', 'a acquire,admin *', 'a inspect,acquire *\ntypo\n', 'a acquire *'],
+    [
+      'keeps the rules of an identity with an invalid line',
+      'a%20b admin *\na admin *',
+      'c admin *\na%20b amin *\n',
+      'a%20b admin *',
+    ],
+    ['keeps the rules for everyone beside an invalid one', '* inspect *', 'c admin *\n* inspect\n', '* inspect *'],
+    ['keeps a rule that became wider as it was', 'a acquire n/x/*', '* acquire n/*\ntypo\n', 'a acquire n/x/*'],
+    ['applies a rule that became narrower', '* acquire *', 'a acquire n/x\ntypo\n', 'a acquire n/x'],
+    ['takes no single name for a prefix', 'a acquire n/x', 'a acquire n/x*\ntypo\n', 'a acquire n/x'],
+    ['takes no namespace for all of them', 'a acquire n/*', 'a acquire *\ntypo\n', 'a acquire n/*'],
+    ['withdraws nothing if it may be cut off', 'a admin *', 'b admin *\nc adm', 'a admin *'],
+  ] as const) {
+    it(what, () => expect(narrow(before, after).rules.map(formatRule).join('\n')).to.equal(rules));
+  }
+
+  it('changes no limit', () => {
+    const permissions = narrow('a acquire *\na limit leases=5', 'a acquire *\na limit waiters=1\ntypo\n');
+    expect(permissions.limitsOf('a')).to.deep.equal({ leases: 5 });
+  });
 });

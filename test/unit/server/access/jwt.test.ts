@@ -1,3 +1,6 @@
+import { once } from 'node:events';
+import { createServer } from 'node:http';
+import type { AddressInfo } from 'node:net';
 import { expect } from 'chai';
 import { base64url, SignJWT } from 'jose';
 import { AUDIENCE, ISSUER, TokenIssuer } from '#support/token-issuer.js';
@@ -174,6 +177,17 @@ describe('JSON Web Tokens', () => {
       }
     });
 
+    it('name a redirect as the cause, and do not follow it', async () => {
+      await using issuer = createServer((_, response) => response.writeHead(308, { location: '/keys/' }).end());
+      await once(issuer.listen(0, '127.0.0.1'), 'listening');
+      const fetched = new FetchedKeys(
+        new URL(`http://127.0.0.1:${(issuer.address() as AddressInfo).port}/keys`),
+        clock,
+      );
+      await fetched.refresh();
+      expect(fetched.problem).to.match(/keys answered with HTTP status 308, a redirect: give the final URL$/);
+    });
+
     it('load from a URL, refetch at a limited rate for unknown keys, and survive an outage', async () => {
       const publisher = new TokenIssuer();
       await publisher.makeKey('first');
@@ -195,9 +209,7 @@ describe('JSON Web Tokens', () => {
         fetched.watch({ changed: () => received.push('changed'), kept: (problem) => void received.push(problem) });
         await fetched.refresh();
         expect(await ask()).to.equal('is invoicer');
-        expect(received.join()).to.match(
-          /^http:\/\/127.0.0.1:\d+\/keys did not answer with a JSON Web Key Set that has keys$/,
-        );
+        expect(received.join()).to.match(/^http:\/\/127.0.0.1:\d+\/keys answered with HTTP status 503$/);
         expect(publisher.asked).to.equal(3);
         await publisher.makeKey('third');
         const rotated = await publisher.sign('invoicer', { nowMs: clock.wallMs() });
