@@ -302,8 +302,13 @@ describe('holdfast doctor at several servers', () => {
       deployment.addServer({ args: ['--intents-url', `postgres://postgres@127.0.0.1:${port}/postgres`] });
     const [direct, pooled] = [await using(primary.port), await using(pooler.port)];
     const copy = deployment.own(await primary.startStandby());
+    // A server cannot start on the copy, so its address leads there only later.
+    const proxy = deployment.own(await TcpProxy.start(`127.0.0.1:${primary.port}`));
+    const stray = await using(Number(proxy.address.split(':')[1]));
     await copy.promote();
-    const stray = await using(copy.port);
+    proxy.redirect(copy.port);
+    proxy.cut();
+    proxy.heal();
     for (const each of [direct, pooled, stray]) await metric(each, 'holdfast_intents_apart 1');
     const { stdout } = await doctor(direct.address);
     expect(stdout.match(/^error +--intents-url.*record databases differ/gm), stdout).to.have.length(2);

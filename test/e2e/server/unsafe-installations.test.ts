@@ -7,6 +7,7 @@ import { startServer as startInProcess } from '@holdfast/server';
 import { expect } from 'chai';
 import { Child } from '#support/child.js';
 import { eventually, PATIENCE_MS, within } from '#support/deadline.js';
+import { declareNewCluster } from '#support/declare-cluster.js';
 import { Deployment, redisFlags } from '#support/deployment.js';
 import { runHoldfast } from '#support/holdfast-command.js';
 import { PostgresServer } from '#support/postgres/postgres-server.js';
@@ -51,6 +52,54 @@ describe('an installation that is known to be unsafe', () => {
 
   const doctor = async ({ address }: ServerProcess): Promise<string> =>
     (await runHoldfast(['doctor'], { server: address })).stdout;
+
+  it('is refused with another --intents-url than a running server has, also by --check', async () => {
+    const [redis, postgres] = [
+      deployment.own(await startRedis()),
+      deployment.own(await PostgresServer.start({ durable: true })),
+    ];
+    const flags = (database: string) => [
+      ...redisFlags([redis.url]),
+      '--intents-url',
+      `postgres://postgres@127.0.0.1:${postgres.port}/${database}`,
+    ];
+    const first = await deployment.launch({ args: flags('postgres') });
+    await declareNewCluster(first.address);
+    await (await clientOf(first)).once('payment', {}, () => 'receipt');
+    // A check waits only briefly for an answer, which a busy machine can delay.
+    const check = await eventually(PATIENCE_MS, 'a failed check', async () => {
+      const run = await runServer({ args: ['--check', ...ANY_PORTS, ...flags('template1')] });
+      return run.code === 0 ? undefined : run;
+    });
+    for (const { code, stderr } of [check, await runServer({ args: [...ANY_PORTS, ...flags('template1')] })]) {
+      expect(stderr).to.include('record databases differ');
+      expect(code).to.equal(3);
+    }
+    expect(await runServer({ args: ['--check', ...ANY_PORTS, ...flags('postgres')] })).to.include({ code: 0 });
+    const second = await deployment.launch({ args: flags('postgres') });
+    expect(await (await clientOf(second)).once('payment', {}, () => 'another')).to.include({ result: 'receipt' });
+  });
+
+  it('pays nothing in another --intents-url that answers only after the start (timed)', async () => {
+    const [redis, postgres] = [
+      deployment.own(await startRedis()),
+      deployment.own(await PostgresServer.start({ durable: true })),
+    ];
+    const flags = (address: string) => [...redisFlags([redis.url]), '--intents-url', `postgres://postgres@${address}`];
+    const first = await deployment.launch({ args: flags(`127.0.0.1:${postgres.port}/postgres`) });
+    await declareNewCluster(first.address);
+    await (await clientOf(first)).once('payment', {}, () => 'receipt');
+    const proxy = deployment.own(await TcpProxy.start(`127.0.0.1:${postgres.port}`));
+    proxy.cut(true);
+    const late = await deployment.launch({ args: flags(`${proxy.address}/template1`) });
+    proxy.heal();
+    const payment = (await clientOf(late)).once('payment', {}, () => 'paid again');
+    const end = Promise.race([
+      late.ended.then(({ code }) => code),
+      payment.catch(() => late.ended.then(({ code }) => code)),
+    ]);
+    expect(await within(PATIENCE_MS, 'the exit', end)).to.equal(3);
+  });
 
   describe('on the embedded store', () => {
     let folder: string;

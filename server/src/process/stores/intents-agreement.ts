@@ -15,6 +15,13 @@ export interface IntentsAgreementOptions {
   readonly intents: Pick<IntentStore, 'place'>;
   readonly clock: Pick<Clock, 'after' | 'nowMs'>;
   readonly logger: Pick<Logger, 'log'>;
+  /** The check at the server's start, which uses the same channel. */
+  readonly admission?: { start(peers: PeerChannel): void };
+}
+
+/** Returns the most exact kind of id that both databases reveal. */
+export function comparedId(own: DatabaseIds, other: DatabaseIds): keyof DatabaseIds | undefined {
+  return (['instance', 'place'] as const).find((kind) => own[kind] && other[kind]);
 }
 
 /** Both servers' ids, and when that pair was first and last seen. */
@@ -43,6 +50,7 @@ export class IntentsAgreement {
   constructor(private readonly options: IntentsAgreementOptions) {}
 
   start(peers: PeerChannel): void {
+    this.options.admission?.start(peers);
     peers.on(INTENTS_DATABASE, (ids, server) => this.#compare(server, ids));
     void this.#announce(peers);
   }
@@ -75,7 +83,7 @@ export class IntentsAgreement {
 
   #compare(server: string, other: DatabaseIds): void {
     const own = this.#own;
-    const kind = (['instance', 'place'] as const).find((each) => own?.ids[each] && other[each]);
+    const kind = own && comparedId(own.ids, other);
     if (own === undefined || kind === undefined) return;
     if (own.ids[kind] === other[kind]) return void this.#differences.delete(server);
     const [known, nowMs] = [this.#differences.get(server), this.options.clock.nowMs()];

@@ -5,8 +5,9 @@ import type { MembershipEvent, RedlockOptions } from '../../store/redlock/open-r
 import type { Logger } from '../../telemetry/logger.js';
 import { NodeMetrics } from '../../telemetry/node-metrics.js';
 import { EXIT, StartRefused } from '../exit-codes.js';
+import { IntentsAdmission } from './intents-admission.js';
 import { IntentsAgreement } from './intents-agreement.js';
-import { checkIntents, diagnoseIntents, openIntents } from './intents-database.js';
+import { checkAdmission, checkIntents, diagnoseIntents, openIntents } from './intents-database.js';
 import { redlockOptions } from './redlock-options.js';
 import type { OpenedStore, StoreContext, StoreDescriptor } from './store-descriptor.js';
 
@@ -39,6 +40,7 @@ async function openRedlock(
   const { NODE_FAULTS, VOTES_AGAINST } = await import('../../store/redlock/observed-node.js');
   const counts = new NodeMetrics(NODE_FAULTS, VOTES_AGAINST);
   const start = startCheck(settings, options, onRefusal);
+  let reach: 'unreached' | 'reached' = 'unreached';
   const store = openRedlockStore({
     ...options,
     // Observes the calls to nodes: `fault` counts a call without a vote, `refused` a vote against, and `asked` traces.
@@ -47,21 +49,26 @@ async function openRedlock(
       event: (event) => {
         logNodeEvent(logger, event);
         start.observe(event);
+        if (event.kind === 'node_up') reach = 'reached';
       },
       fatal: onRefusal,
     },
   });
   const { nodes } = store;
-  // A string explains why there is no intent store. `IntentsAgreement` checks that all servers use the same database.
-  const intents = await openIntents(config, { logger, onRefusal });
+  // A string explains why there is no intent store.
+  const intents = await openIntents(config, { logger, onRefusal }, () => admission.admit());
+  const records = typeof intents === 'string' ? undefined : intents;
+  const admission: IntentsAdmission = new IntentsAdmission({
+    ...{ serverId, clock, onRefusal },
+    readIds: async () => (await records?.place?.()) ?? {},
+    messaging: () => (store.messagingFault === undefined ? 'subscribed' : reach),
+  });
   return {
     store,
     sharesKeys: sharesKeys(settings),
-    checked: Promise.all([start.checked, typeof intents !== 'string' && intents.probe?.().catch(() => undefined)]),
+    checked: Promise.allSettled([start.checked, records?.probe?.(), records && admission.admit()]),
     intents,
-    ...(typeof intents !== 'string' && {
-      agreement: new IntentsAgreement({ intents, clock, logger }),
-    }),
+    ...(records && { agreement: new IntentsAgreement({ intents: records, clock, logger, admission }) }),
     readings: () => counts.readings(nodes.report(), nodes.quorum),
   };
 }
@@ -135,7 +142,8 @@ async function checkNodes(
   }
   // An existing cluster fails the check too, because it is created anew if Redis and the servers restart together.
   const refusal = problem ?? (replicated && !store.acceptsReplica ? replicaRefusal(replicated.id) : undefined);
-  return refusal === undefined ? checkIntents(config) : new StartRefused(refusal, EXIT.storeRefused);
+  if (refusal !== undefined) return new StartRefused(refusal, EXIT.storeRefused);
+  return (await checkIntents(config)) ?? checkAdmission(config, options);
 }
 
 function logNodeEvent(logger: Pick<Logger, 'log'>, event: MembershipEvent): void {

@@ -86,6 +86,14 @@ export async function examineNodes(options: RedlockOptions, defaultTtlMs: number
   return assessCluster(await Promise.all(nodes.map((node) => examineNode({ ...node, isCopied }))), settings);
 }
 
+/** Connects to the nodes only to exchange messages with the servers. The caller closes them. */
+export function openForMessages(options: RedlockOptions, onMessage: (message: string) => void): readonly RedisNode[] {
+  const ignore = (): undefined => undefined;
+  const nodes = nodeOptions(options).map((node) => newNode(node, options));
+  for (const node of nodes) node.open({ verified: ignore, down: ignore, released: ignore, onMessage });
+  return nodes;
+}
+
 function groupProblem({ group, nodes, keyTemplate }: RedlockOptions): string | undefined {
   if (group === undefined) return undefined;
   if (nodes.length > 1) return 'cannot have a group beside other nodes';

@@ -173,4 +173,34 @@ export const RPC_AND_CONFIG_MUTANTS: readonly Mutant[] = [
     tests: ['test/simulation/fuzz/fuzz.test.ts'],
     test: 'finds no violation in settings',
   },
+  {
+    id: 'typo-keeps-token',
+    title: 'an invalid token file still withdraws tokens',
+    edits: [
+      {
+        file: 'server/src/access/watched-files.ts',
+        original: 'if (narrow === undefined) return;',
+        replacement: 'if (narrow === undefined || version) return;',
+      },
+    ],
+    test: 'applies each edit once it has stayed, and a return to the previous file',
+  },
+  {
+    id: 'other-records-admitted',
+    title: 'a server with another database for records is refused',
+    edits: [
+      {
+        file: 'server/src/process/stores/intents-admission.ts',
+        original: 'await this.#verification;',
+        replacement: '',
+      },
+    ],
+    test: 'begins nothing while it verifies an objection at a slow database',
+  },
+  {
+    id: 'attempt-before-admission',
+    title: 'no attempt begins before its server is admitted',
+    edits: [{ file: 'server/src/process/stores/intents-database.ts', original: '    admit,\n', replacement: '' }],
+    test: 'pays nothing in another --intents-url that answers only after the start (timed)',
+  },
 ];
