@@ -4,6 +4,7 @@ go 1.27
 
 require (
 	github.com/jackc/pgx/v5 v5.14.1
+	github.com/lib/pq v1.12.3
 	go.uber.org/goleak v1.3.0
 	google.golang.org/grpc v1.86.0
 	gorm.io/driver/postgres v1.6.3

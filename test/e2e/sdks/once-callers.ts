@@ -1,4 +1,4 @@
-/** Processes in three languages that run transactions with `once`. A transaction is a list of steps. */
+/** Processes in four languages that run transactions with `once`. A transaction is a list of steps. */
 import { join } from 'node:path';
 import { installGuard, installRecords } from '@holdfast/client/postgres';
 import { Child } from '#support/child.js';
@@ -28,10 +28,20 @@ export type Step =
   | readonly ['fence', sequencer: string, name: string]
   /** `attempt` catches every error of its steps. `savepoint` rolls their changes back, and passes the error on. */
   | readonly ['attempt' | 'savepoint', readonly Step[]]
-  /** These throw a checked exception, a cancellation or an `Error`, and Python's `FinalError`. */
+  /** These throw a checked exception; a cancellation, an `Error` or Go's panic; and a `FinalError`. */
   | readonly ['fail' | 'cancel' | 'refuse']
   /** `clear` discards an ORM's pending changes. `pause` waits for the test. */
-  | readonly ['commit' | 'rollback' | 'clear' | 'pause'];
+  | readonly ['commit' | 'rollback' | 'clear' | 'pause']
+  | GoStep;
+
+/** Each `attempt` has a context of its own, and closes the rows that its steps leave open. The commit is not affected. */
+type GoStep =
+  /** Cancels the context after this many seconds. */
+  | readonly ['expire', number]
+  /** Discards the error of its steps, which share the context and the rows of the steps around them. */
+  | readonly ['ignore', readonly Step[]]
+  /** `abort` calls the library's `Rollback`, whereas `rollback` continues in a new transaction. */
+  | readonly ['abort' | 'openRows'];
 
 export interface Outcome {
   readonly answers: readonly { readonly result: unknown; readonly replayed: boolean }[];
@@ -53,6 +63,8 @@ export const STACKS = {
   ],
   // The last one runs inside a web request, with Boot's open-in-view.
   java: ['Jdbc', 'JdbcAutosave', 'SpringJdbc', 'SpringJpa', 'SpringJpaInView'],
+  // The first two use database/sql, with the drivers pgx and lib/pq.
+  go: ['Sql', 'Pq', 'Pgx', 'PgxCacheDescribe', 'PgxDescribeExec', 'PgxExec', 'PgxSimple', 'Gorm', 'GormPrepared'],
   typescript: ['Pg'],
 } as const;
 export type Language = keyof typeof STACKS;
@@ -60,7 +72,7 @@ export type Stack = (typeof STACKS)[Language][number];
 
 const WORKERS = join(ROOT, 'test/e2e/sdks/workers');
 
-/** Returns the command that starts a caller, after compiling Java's into `folder`. */
+/** Returns the command that starts a caller, after compiling Go's or Java's into `folder`. */
 export async function callerCommand(
   language: Language,
   folder: string,
@@ -69,6 +81,11 @@ export async function callerCommand(
   if (language === 'python') return (url) => [PYTHON, join(WORKERS, 'once_caller.py'), url];
   if (language === 'typescript')
     return (url) => [process.execPath, ...nodeProgram(join(WORKERS, 'once-caller.ts')), url];
+  if (language === 'go') {
+    const program = join(folder, 'go-caller');
+    await outputOf(['go', 'build', '-race', '-o', program, './once'], { cwd: WORKERS });
+    return (url) => ['env', 'GORACE=halt_on_error=1', program, url];
+  }
   const java = await compileJava(join(WORKERS, 'java/once/Caller.java'), folder, ...mavenFlags);
   return (url) => [...java, 'once.Caller', jdbcUrl(url)];
 }

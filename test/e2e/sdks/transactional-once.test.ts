@@ -226,6 +226,8 @@ const SCENARIOS: Readonly<Record<string, (trial: Trial) => Promise<void>>> = {
     }
     if (STACKS.python.some((stack) => stack === t.stack))
       await t.fails(/TypeError: FinalError not recorded/, once(t.key, { work: [t.pay, ['refuse']] }));
+    if (STACKS.go.some((stack) => stack === t.stack))
+      await t.fails(/^call refused: FinalError not recorded/, once(t.key, { work: [t.pay, ['refuse']] }));
     await t.has(0);
     const result = 'é'.repeat(32_767);
     await t.commits([once(t.key, { result })], { result, replayed: false });
@@ -375,9 +377,71 @@ const SCENARIOS: Readonly<Record<string, (trial: Trial) => Promise<void>>> = {
   },
 };
 
+/** In each of these, the caller ignores the call's error and commits with a context that has not ended. */
+const GO_SCENARIOS: typeof SCENARIOS = {
+  async 'commits nothing after a panic that follows a rollback'(t) {
+    await t.fails(BARRED, ['attempt', [once(t.key, { work: [['rollback'], t.pay, ['cancel']] })]]);
+    await t.paysAtTheRetry();
+  },
+
+  async 'commits nothing if the context ends in the work, also if the work ignores that'(t) {
+    const expire: Step = ['expire', 0];
+    await t.fails(BARRED, ['attempt', [once(t.key, { work: [t.pay, expire] })]]);
+    await t.fails(BARRED, ['attempt', [once(t.key, { work: [expire, ['ignore', [t.pay]]] })]]);
+    await t.fails(BARRED, ['attempt', [once(t.key, { work: [['rollback'], t.pay, expire] })]]);
+    // The library cannot roll back to its savepoint either.
+    await t.fails(BARRED, ['attempt', [['savepoint', [once(t.key, { work: [t.pay, expire] })]]]]);
+    await t.paysAtTheRetry();
+  },
+
+  async 'keeps payment and record together whenever the context ends'(t) {
+    for (let turn = 0; turn < 30; turn++) {
+      const key = `${t.key}/${turn}`;
+      await t.run(['attempt', [['expire', 0.0002 * 1.25 ** turn], once(key)]]);
+      expect(await t.run(once(key, { wait: 60 }))).not.to.have.property('error');
+      await t.has(1, 1, key);
+    }
+  },
+
+  async 'ends a wait with its context'(t) {
+    const resume = await t.runToPause(once(t.key), ['pause']);
+    const { answers, caught } = await t.run(['attempt', [['expire', 0.3], once(t.key, { wait: 3_600 })]]);
+    expect({ answers, errors: caught.length }).to.deep.equal({ answers: [], errors: 1 });
+    expect(await resume()).to.deep.equal({ answers: [PAID], caught: [] });
+    await t.has(1);
+  },
+
+  async 'commits nothing if rows are open before the call, or after the work'(t) {
+    const open: Step = ['openRows'];
+    const calls: Step[][] = [
+      [open, once(t.key)],
+      [once(t.key, { work: [t.pay, open] })],
+      [once(t.key, { work: [open, ['ignore', [t.pay]]] })],
+    ];
+    for (const steps of calls) {
+      const { caught } = await t.run(['attempt', steps]);
+      expect(caught.join()).to.match(/close the transaction's rows|already a query being processed/);
+    }
+    await t.paysAtTheRetry();
+  },
+
+  async "commits nothing if the work calls the library's Rollback"(t) {
+    const { caught } = await t.run(['attempt', [once(t.key, { work: [t.pay, ['abort'], ['ignore', [t.pay]]] })]]);
+    expect(caught.join()).to.match(/already been committed or rolled back|tx is closed/);
+    await t.paysAtTheRetry();
+  },
+
+  async 'shares the fate of a nested transaction around the call'(t) {
+    expect(await t.run(['attempt', [['savepoint', [once(t.key), ['fail']]]]])).not.to.have.property('error');
+    await t.has(0);
+    await t.commits([['savepoint', [once(t.key, { work: [['savepoint', [t.pay]]] })]], once(t.key)], PAID, REPLAYED);
+    await t.has(1);
+  },
+};
+
 interface Setup {
   readonly title: string;
-  readonly language: 'python' | 'java';
+  readonly language: 'python' | 'go' | 'java';
   readonly stacks?: readonly Stack[];
   readonly isPooled?: boolean;
   readonly env?: NodeJS.ProcessEnv;
@@ -399,6 +463,14 @@ const SETUPS: readonly Setup[] = [
         env,
       };
     }),
+  { title: 'Go', language: 'go' },
+  {
+    title: 'Go through PgBouncer',
+    language: 'go',
+    // The others need prepared statements, or here equal one of these.
+    stacks: ['Sql', 'Pq', 'PgxCacheDescribe', 'PgxExec', 'PgxSimple', 'Gorm'],
+    isPooled: true,
+  },
   { title: 'Java', language: 'java' },
   { title: 'Java through PgBouncer', language: 'java', isPooled: true },
   {
@@ -457,6 +529,10 @@ describe("once in the caller's transaction,", () => {
       });
 
       for (const [name, scenario] of Object.entries(SCENARIOS)) it(name, () => inEachStack(scenario));
+
+      if (language === 'go' && !isPooled) {
+        for (const [name, scenario] of Object.entries(GO_SCENARIOS)) it(name, () => inEachStack(scenario));
+      }
 
       // One stack at a time, because a purge also takes the records of the others, and may not have committed yet.
       it('deletes expired records', async () => {

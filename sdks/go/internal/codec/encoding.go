@@ -191,7 +191,19 @@ func quote(text string) string {
 }
 
 // EncodeResult fails if the servers cannot keep a result.
-func EncodeResult(result any) ([]byte, error) {
+func EncodeResult(result any) ([]byte, error) { return encode(result, maxResultBytes) }
+
+// EncodeWholeResult also fails if JSON would lose a part of the result, such as an unexported field.
+func EncodeWholeResult(result any, maxBytes int) ([]byte, error) {
+	// Encoding comes first, because it refuses cycles.
+	text, err := encode(result, maxBytes)
+	if err != nil {
+		return nil, err
+	}
+	return text, checkVisible(reflect.ValueOf(result))
+}
+
+func encode(result any, maxBytes int) ([]byte, error) {
 	var buffer bytes.Buffer
 	encoder := json.NewEncoder(&buffer)
 	encoder.SetEscapeHTML(false)
@@ -199,8 +211,8 @@ func EncodeResult(result any) ([]byte, error) {
 		return nil, err
 	}
 	text := bytes.ToValidUTF8(bytes.TrimSpace(buffer.Bytes()), []byte("\uFFFD"))
-	if len(text) > maxResultBytes {
-		return nil, fmt.Errorf("it has %d bytes of JSON; at most %d are kept", len(text), maxResultBytes)
+	if len(text) > maxBytes {
+		return nil, fmt.Errorf("it has %d bytes of JSON; at most %d are kept", len(text), maxBytes)
 	}
 	return text, nil
 }
