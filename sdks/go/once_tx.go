@@ -24,7 +24,8 @@ func TxNamespace(name string) TxOption { return func(t *txTerms) { t.namespace =
 // TxWait sets how long to wait while another transaction has the key. It defaults to 10 seconds; 0 tries once.
 func TxWait(d time.Duration) TxOption { return func(t *txTerms) { t.wait = d } }
 
-// TxKeep sets how long a record is replayed, after which its key counts as new. It defaults to 7 days.
+// TxKeep sets how long a record is replayed, after which its key counts as new: at least a minute, or Forever for a
+// key that names a business fact. It defaults to 7 days.
 func TxKeep(d time.Duration) TxOption { return func(t *txTerms) { t.keep = d } }
 
 // QueryTx is an open PostgreSQL transaction that can read rows: a *sql.Tx, or tx.Statement.ConnPool in GORM.

@@ -11,7 +11,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"math"
 	"strings"
 	"time"
 	"uuid"
@@ -20,9 +19,8 @@ import (
 )
 
 const (
-	firstPoll, maxPoll   = 5 * time.Millisecond, 200 * time.Millisecond
-	minTxKeep, maxTxKeep = time.Minute, math.MaxInt32 * time.Second
-	maxTxResultBytes     = 64 << 10
+	firstPoll, maxPoll = 5 * time.Millisecond, 200 * time.Millisecond
+	maxTxResultBytes   = 64 << 10
 	// TypeScript records completionMissing for work that broke requireCompletion.
 	completionMissing = "outcome unknown: the work returned without a completion, and may have committed"
 )
@@ -57,9 +55,9 @@ const lookUpStatement = `select json_build_object(
 const barrierStatement = `declare "holdfast %v" no scroll cursor with hold for select ` +
 	`current_setting('holdfast - the work of once has not finished, so this transaction cannot commit')`
 
-const sealStatement = "select holdfast_once.seal($1::text::json, $2::text::interval, false)"
+const sealStatement = "select holdfast_once.seal($1::text::json, make_interval(secs => $2::text::float8), false)"
 
-// A handler may report the answer before it commits, so allowPause keeps a short pause from undoing finished work.
+// allowPause raises the limit on a pause after the work, because a handler may report the answer before it commits.
 const allowPause = `, case current_setting('idle_in_transaction_session_timeout')
   when '30001ms' then set_config('idle_in_transaction_session_timeout', '600001ms', true) end`
 
@@ -93,8 +91,8 @@ func onceIn[T any](
 		return none, newError(ErrRefused, "invalid namespace: give 1 to 256 bytes of text without control characters")
 	} else if call.wait < 0 {
 		return none, newError(ErrRefused, "invalid wait %v: give 0 or more", call.wait)
-	} else if call.txTerms.keep < minTxKeep || call.txTerms.keep > maxTxKeep {
-		return none, newError(ErrRefused, "invalid keep %v: give from a minute to 68 years", call.txTerms.keep)
+	} else if call.keep < time.Minute {
+		return none, newError(ErrRefused, "invalid keep %v: give at least a minute, or holdfast.Forever", call.keep)
 	} else if work == nil {
 		return none, newError(ErrRefused, "invalid work: give a function")
 	}
@@ -220,7 +218,7 @@ func (c txCall[T]) seal(ctx context.Context, result string, barrier int) error {
 		"namespace": c.namespace, "key": c.key, "attempt": uuid.New().String(), "fingerprint": c.fingerprint,
 		"state": "done", "result": result,
 	})
-	_, err := c.tx.ExecContext(ctx, statement, string(row), fmt.Sprintf("%.0f seconds", c.txTerms.keep.Seconds()))
+	_, err := c.tx.ExecContext(ctx, statement, string(row), fmt.Sprint(c.keep.Seconds()))
 	if err == nil {
 		_, err = c.tx.ExecContext(ctx, fmt.Sprintf(`close "holdfast %d"`, barrier))
 	}

@@ -24,7 +24,7 @@ import {
   sequencerOf,
 } from './once-callers.js';
 
-const LANGUAGES = ['typescript', 'python', 'java'] as const;
+const LANGUAGES = ['typescript', 'python', 'go', 'java'] as const;
 const KEYS = 1_000;
 const KEYS_AT_ONCE = 6;
 const KEYS_PER_KILL = 80;
@@ -63,7 +63,7 @@ interface Payments extends org.springframework.data.repository.CrudRepository<Pa
   Long getId() { return id; }
 }`;
 
-describe('once in transactions of TypeScript, Python and Java', function () {
+describe('once in transactions of TypeScript, Python, Go and Java', function () {
   this.timeout(BUILD_LIMIT_MS);
   const commands = {} as Record<Language, readonly string[]>;
   const callers = {} as Record<Language, Caller>;
@@ -112,8 +112,8 @@ describe('once in transactions of TypeScript, Python and Java', function () {
   });
 
   for (const first of LANGUAGES) {
-    it(`replays the keys of ${first} in every language`, async () => {
-      const odd = fc.constantFrom('\ud800', '\udc00', '\0', '\x85', '\x7f', '"', '\\', '\n', ',', '}');
+    async function replayKeys(languages: readonly Language[], ...characters: readonly string[]): Promise<void> {
+      const odd = fc.constantFrom(...characters, '\0', '\x85', '\x7f', '"', '\\', '\n', ',', '}');
       const text = fc.string({ unit: fc.oneof(fc.string({ unit: 'binary', maxLength: 1 }), odd), maxLength: 8 });
       const scalar = fc.oneof(text, fc.maxSafeInteger(), fc.boolean(), fc.constant(null));
       const object = fc.dictionary(text, fc.oneof(scalar, fc.array(scalar), fc.dictionary(text, scalar)));
@@ -132,15 +132,22 @@ describe('once in transactions of TypeScript, Python and Java', function () {
         ...[256, 257].map((size) => 'k'.repeat(size - 5)),
       ];
       for (const [index, fingerprint] of fingerprints.entries()) {
-        const key = `${first.slice(0, 2)}/${String(index).padStart(2)}${suffixes[index] ?? ''}`;
+        const key = `${first.slice(0, 2)}${languages.length}${String(index).padStart(2)}${suffixes[index] ?? ''}`;
         const call = { fingerprint, work: [], result: { by: first, text: '😀\0' } };
-        for (const [place, language] of [first, ...LANGUAGES].entries()) {
+        for (const [place, language] of [first, ...languages].entries()) {
           const expected = { answers: [{ result: call.result, replayed: place > 0 }], caught: [] };
           const label = JSON.stringify({ language, key, fingerprint });
           expect(await run(language, once(key, call)), label).to.deep.equal(expected);
         }
       }
-    });
+    }
+
+    it(`replays the keys of ${first} in every language`, () => replayKeys(LANGUAGES, '<', '\u2028'));
+
+    if (first !== 'go') {
+      it(`replays the keys of ${first} with unpaired surrogates, which Go's text cannot hold`, () =>
+        replayKeys(['typescript', 'python', 'java'], '\ud800', '\udc00'));
+    }
 
     it(`compares a fingerprint of ${first} without its sequencer`, async () => {
       const step = (order: number, token: number): Step =>
@@ -178,7 +185,7 @@ describe('once in transactions of TypeScript, Python and Java', function () {
     /** Kills a caller in the work or after the seal. Its other transactions die wherever they are. */
     async function kill(key: string, turn: number): Promise<void> {
       const language = LANGUAGES[turn % LANGUAGES.length] as Language;
-      const isSealed = turn % 2 === 0 && language !== 'typescript';
+      const isSealed = Math.floor(turn / LANGUAGES.length) % 2 === 0 && language !== 'typescript';
       const steps: Step[] = isSealed ? [once(key), ['pause']] : [once(key, { work: [['pay', key], ['pause']] })];
       const victim = callers[language];
       await victim.runToPause(stackOf(language, turn), steps);

@@ -377,7 +377,7 @@ const SCENARIOS: Readonly<Record<string, (trial: Trial) => Promise<void>>> = {
   },
 };
 
-/** In each of these, the caller ignores the call's error and commits with a context that has not ended. */
+/** After an `attempt`, the caller has ignored the call's error, and commits with a context that has not ended. */
 const GO_SCENARIOS: typeof SCENARIOS = {
   async 'commits nothing after a panic that follows a rollback'(t) {
     await t.fails(BARRED, ['attempt', [once(t.key, { work: [['rollback'], t.pay, ['cancel']] })]]);
@@ -436,6 +436,12 @@ const GO_SCENARIOS: typeof SCENARIOS = {
     await t.has(0);
     await t.commits([['savepoint', [once(t.key, { work: [['savepoint', [t.pay]]] })]], once(t.key)], PAID, REPLAYED);
     await t.has(1);
+  },
+
+  async 'keeps a record for centuries with Forever'(t) {
+    await t.commits([once(t.key, { keep: Number.MAX_SAFE_INTEGER })], PAID);
+    await t.update("expires_at = expires_at - interval '200 years'");
+    await t.commits([once(t.key)], REPLAYED);
   },
 };
 

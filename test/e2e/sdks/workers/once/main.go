@@ -166,7 +166,9 @@ func (r *runner) once(s *scope, tx transaction, c call) error {
 	if c.Wait != nil {
 		options = append(options, holdfast.TxWait(duration(*c.Wait)))
 	}
-	if c.Keep != nil {
+	if c.Keep != nil && *c.Keep > holdfast.Forever.Seconds() {
+		options = append(options, holdfast.TxKeep(holdfast.Forever))
+	} else if c.Keep != nil {
 		options = append(options, holdfast.TxKeep(duration(*c.Keep)))
 	}
 	if c.IsInvalid {
