@@ -40,7 +40,7 @@ describe("the manual's Python recipe", () => {
     client = await connect(server.address);
     database = await (await sharedPostgres()).newDatabase();
     await installGuard(database.client);
-    await database.client.query(`create table orders as select generate_series(42, 44) as id, 0 as count;
+    await database.client.query(`create table orders as select generate_series(42, 45) as id, 0 as count;
       create table payments (id serial primary key, order_id int)`);
   });
   afterEach(() => PythonProgram.killAll());
@@ -108,6 +108,17 @@ describe("the manual's Python recipe", () => {
     for (const _ of [1, 2]) expect([await (await post('pay/50')).json()]).to.deep.equal(await paymentsOf(50));
     await post('pay-before-a-task');
     expect((await program.prints(/(?<=^limit )\w+\n/m))[0]).to.equal('600001ms\n');
+  });
+
+  it('for FastAPI charges once and loses no update under a lock whose block ends before the commit', async () => {
+    const { program, url } = await serve('payments', 'payments:app', { DATABASE_URL: database.url });
+    const postTwelve = (path: string) =>
+      Promise.all(Array.from({ length: 12 }, async () => (await fetch(`${url}/${path}`, { method: 'POST' })).text()));
+    expect((await postTwelve('charge/51')).sort(), program.output).to.deep.equal([...Array(11).fill('false'), 'true']);
+    expect(await paymentsOf(51)).to.have.lengthOf(1);
+    expect(await postTwelve('add-one/45'), program.output).to.deep.equal(Array(12).fill('null'));
+    // With the default scope, the last commit follows its response.
+    expect(await client.using('orders/45', { waitMs: PATIENCE_MS }, () => countOf(45))).to.equal(12);
   });
 
   it('for FastAPI streams under a permit, with more requests than threads', async () => {

@@ -74,9 +74,9 @@ client = holdfast.Client(sys.argv[2])`;
   }).timeout(SUITE_MS);
 
   for (const path of SQLALCHEMY_PATHS) {
-    it(`fences sessions with ${basename(path)}`, async () => {
+    it(`fences sessions and keeps their leases with ${basename(path)}`, async () => {
       const database = await (await sharedPostgres()).newDatabase();
-      const modules = ['orm_sessions', 'test_refusals.Refusals'];
+      const modules = ['orm_sessions', 'orm_kept_leases', 'test_refusals.Refusals'];
       await passes(modules, { TEST_DATABASE: database.url, ...pathWith(path) }).finally(() => database.stop());
     }).timeout(SUITE_MS);
   }

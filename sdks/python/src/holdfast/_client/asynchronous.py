@@ -74,7 +74,7 @@ class AsyncClient(BaseClient[AsyncLock]):
         With `on_error`, an exception of `lead` goes there, and the client rejoins after 1 to 30 seconds.
         Once `stop` is set, this cancels `lead`, resigns and returns `None`.
         """
-        lock = self.lock(name, ttl=ttl, wait=math.inf, value=value, max_hold=max_hold)
+        lock = self._work_lock(name, ttl=ttl, wait=math.inf, value=value, max_hold=max_hold)
         if stop:
             lock._acquisition_type = functools.partial(StoppableAcquisition, stop)
         rejoining = Rejoining(on_error)

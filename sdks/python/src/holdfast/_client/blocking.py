@@ -74,7 +74,7 @@ class Client(BaseClient[Lock]):
         With `on_error`, an exception of `lead` goes there, and the client rejoins after 1 to 30 seconds.
         Once `stop` is set, a candidate returns `None`, and a leader's lease gets `should_stop`.
         """
-        lock = self.lock(name, ttl=ttl, wait=math.inf, value=value, max_hold=max_hold)
+        lock = self._work_lock(name, ttl=ttl, wait=math.inf, value=value, max_hold=max_hold)
         if stop:
             lock._acquisition_type = functools.partial(StoppableAcquisition, stop)
         rejoining = Rejoining(on_error)

@@ -11,6 +11,7 @@ from functools import partial
 
 from .blocks import Block, Statement
 from .interruption import Interruption
+from .kept import Use
 from .lease import BaseLease
 
 # How many lost leases from `acquire` a lock object remembers, so that `release` can report them.
@@ -27,6 +28,8 @@ class Entry[L: BaseLease]:
     caller: object
     # The one that waited for the lock. It differs if `asyncio.wait_for` or `shield` ran the call in a task of its own.
     runner: object
+    # Is set in a program that uses SQLAlchemy, where a lease can outlast its entry.
+    use: Use | None = None
     interruption: Interruption | None = None
     # Ends the watch for a block whose exit method never runs.
     disarm: Callable[[], object] | None = None
@@ -100,4 +103,4 @@ class Entries[L: BaseLease]:
                 self._entries.pop(self._lost.popleft(), None)
 
     def _latest_first(self) -> Iterator[Entry[L]]:
-        return reversed(self._entries.copy())
+        return (entry for entry in reversed(self._entries.copy()) if not (entry.use and entry.use.is_over))

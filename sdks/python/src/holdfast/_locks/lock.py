@@ -3,9 +3,10 @@
 import asyncio
 import functools
 import inspect
+import sys
 import threading
 from collections.abc import Awaitable, Callable, Coroutine
-from typing import Any
+from typing import Any, cast
 
 from .._background import Background, end_daemon_at_exit
 from .._django import LOCK_IN_ATOMIC, refuse_atomic_block
@@ -19,7 +20,9 @@ from .acquisition import Acquisition
 from .blocks import Block, Statement, calling_block, tracked_exit
 from .entries import Entries, Entry
 from .interruption import Interruption
+from .kept import Use
 from .lease import AsyncLease, BaseLease, Lease, LeaseState
+from .session_writes import follow_sessions
 
 
 class BaseLock[L: BaseLease]:
@@ -27,6 +30,8 @@ class BaseLock[L: BaseLease]:
 
     _owner: Callable[[], object]
     _lease_type: type[L]
+    # Whether a transaction of SQLAlchemy can keep the lease beyond its block.
+    _can_be_kept = True
 
     def __init__(self, submit: Callable[[Acquisition], Background], request: AcquireRequest, wait: float) -> None:
         self._submit = submit
@@ -35,7 +40,7 @@ class BaseLock[L: BaseLease]:
         self._acquisition_type: Callable[[AcquireRequest, float, dict[str, str]], Acquisition] = Acquisition
         # Whether a loss cancels the block and is raised at its end.
         self._raises_loss = True
-        # Whether the lock may be taken inside an atomic block of Django.
+        # Whether the lock protects nothing in a transaction of Django or SQLAlchemy that outlasts its block.
         self._inside_atomic = False
         self._entries: Entries[L] = Entries()
 
@@ -56,14 +61,29 @@ class BaseLock[L: BaseLease]:
         self._submit(acquisition)
         return acquisition.state
 
-    def _prepare(self, wait: Duration | None, block: Block | None, caller: object) -> tuple[Acquisition, Entry[L]]:
+    def _begin_use(self) -> Use | None:
+        """Follows the caller's SQLAlchemy sessions. The method that the application calls must call this directly."""
+        if not (self._can_be_kept and follow_sessions()):
+            return None
+        return Use(sys._getframe(2), self._submit, self._request, inside_atomic=self._inside_atomic)
+
+    def _prepare(
+        self, wait: Duration | None, block: Block | None, caller: object, use: Use | None
+    ) -> tuple[Acquisition, Entry[L]]:
         acquisition, runner = self._acquisition(wait), self._owner()
-        entry = Entry(self._lease_type(acquisition.state), block, caller=caller or runner, runner=runner)
+        entry = Entry(self._lease_type(acquisition.state), block, caller=caller or runner, runner=runner, use=use)
         acquisition.state.owner, acquisition.state.has_work = entry.caller, block is not None
         return acquisition, entry
 
     def _send(self, acquisition: Acquisition, entry: Entry[L]) -> None:
-        background = self._submit(acquisition)
+        """Sends the request, unless a transaction of the caller has kept a lease that serves it."""
+        if entry.use and (kept := entry.use.find_kept()):
+            entry.lease, background = cast(L, kept.lease), kept.background
+            kept.state.owner, kept.state.has_work = entry.caller, kept.state.has_work or acquisition.state.has_work
+        else:
+            background = self._submit(acquisition)
+            if entry.use:
+                entry.use.attach(entry.lease, background)
         if entry.block and (exit_method := entry.block.track(self, entry)):
             # If a signal handler's exception prevents the call of `__exit__`, dropping it still releases the lock.
             abandon = functools.partial(self._entries.abandon, entry)
@@ -75,6 +95,11 @@ class BaseLock[L: BaseLease]:
         end_daemon_at_exit()
         entry.lease.check()
         self._entries.add(entry)
+
+    def _fail(self, entry: Entry[L], error: BaseException) -> None:
+        if entry.use:
+            entry.use.on_failed(error)
+        self._entries.abandon(entry)
 
     def __repr__(self) -> str:
         request = self._request
@@ -89,12 +114,12 @@ class Lock(BaseLock[Lease]):
 
     def acquire(self, *, wait: Duration | None = None) -> Lease:
         """Waits for the lock, or raises `HeldError`. The lease is extended until it is released."""
-        return self._acquire(wait, None)
+        return self._acquire(wait, None, self._begin_use())
 
     def try_acquire(self) -> Lease | None:
         """Takes the lock without waiting, or returns `None` if it is held. An outage raises `UnavailableError`."""
         try:
-            return self._acquire(0, None)
+            return self._acquire(0, None, self._begin_use())
         except HeldError:
             return None
 
@@ -103,7 +128,7 @@ class Lock(BaseLock[Lease]):
         self._entries.find_acquired(self._owner()).release()
 
     def __enter__(self) -> Lease:
-        return self._acquire(None, calling_block())
+        return self._acquire(None, calling_block(), self._begin_use())
 
     @tracked_exit
     def __exit__(
@@ -139,17 +164,17 @@ class Lock(BaseLock[Lease]):
 
         return locked
 
-    def _acquire(self, wait: Duration | None, block: Block | None) -> Lease:
-        if self._request.names and not self._inside_atomic:
-            refuse_atomic_block(LOCK_IN_ATOMIC)
-        acquisition, entry = self._prepare(wait, block, None)
+    def _acquire(self, wait: Duration | None, block: Block | None, use: Use | None) -> Lease:
+        acquisition, entry = self._prepare(wait, block, None, use)
         try:
+            if self._request.names and not self._inside_atomic:
+                refuse_atomic_block(LOCK_IN_ATOMIC)
             self._send(acquisition, entry)
-            acquisition.state.answered.result()
+            entry.lease._state.answered.result()
             self._add(entry)
             return entry.lease
-        except BaseException:
-            self._entries.abandon(entry)
+        except BaseException as error:
+            self._fail(entry, error)
             raise
 
 
@@ -165,12 +190,12 @@ class AsyncLock(BaseLock[AsyncLease]):
     @inspect.markcoroutinefunction
     def acquire(self, *, wait: Duration | None = None) -> Coroutine[Any, Any, AsyncLease]:
         """Waits for the lock, or raises `HeldError`. A loss cancels nothing, so check the lease."""
-        return self._acquire(wait, None, current_task())
+        return self._acquire(wait, None, current_task(), self._begin_use())
 
     @inspect.markcoroutinefunction
     def try_acquire(self) -> Coroutine[Any, Any, AsyncLease | None]:
         """Takes the lock without waiting, or returns `None` if it is held. An outage raises `UnavailableError`."""
-        return self._try_acquire(current_task())
+        return self._try_acquire(current_task(), self._begin_use())
 
     @inspect.markcoroutinefunction
     def release(self) -> Coroutine[Any, Any, None]:
@@ -178,7 +203,7 @@ class AsyncLock(BaseLock[AsyncLease]):
         return self._release(current_task())
 
     async def __aenter__(self) -> AsyncLease:
-        return await self._acquire(None, calling_block(), None)
+        return await self._acquire(None, calling_block(), None, self._begin_use())
 
     @tracked_exit
     @inspect.markcoroutinefunction
@@ -211,25 +236,25 @@ class AsyncLock(BaseLock[AsyncLease]):
 
         return locked
 
-    async def _acquire(self, wait: Duration | None, block: Block | None, caller: object) -> AsyncLease:
-        acquisition, entry = self._prepare(wait, block, caller)
+    async def _acquire(self, wait: Duration | None, block: Block | None, caller: object, use: Use | None) -> AsyncLease:
+        acquisition, entry = self._prepare(wait, block, caller, use)
         try:
             self._send(acquisition, entry)
-            await awaitable(acquisition.state.answered)
+            await awaitable(entry.lease._state.answered)
             self._add(entry)
             if block and self._raises_loss:
-                entry.interruption = Interruption(acquisition.state, block.frame)
+                entry.interruption = Interruption(entry.lease._state, block.frame)
             return entry.lease
         except BaseException as error:
-            self._entries.abandon(entry)
+            self._fail(entry, error)
             if isinstance(error, HoldfastError):
                 # A closed client refuses at once, so a loop that catches errors would starve all other tasks.
                 await asyncio.sleep(0)
             raise
 
-    async def _try_acquire(self, caller: object) -> AsyncLease | None:
+    async def _try_acquire(self, caller: object, use: Use | None) -> AsyncLease | None:
         try:
-            return await self._acquire(0, None, caller)
+            return await self._acquire(0, None, caller, use)
         except HeldError:
             return None
 
