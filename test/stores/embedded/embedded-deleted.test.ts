@@ -158,6 +158,25 @@ describe('a deleted or replaced data directory', () => {
     }
   });
 
+  it('keeps the leases of a copy from their lock keys (S1)', async () => {
+    const original = await openDirectory(join(parent, 'original'));
+    const holder = grantee('holder');
+    original.sessions.opened(holder.sessionId, holder.hash);
+    await new StoreOperations(() => original).granted('held', holder);
+    await original.close();
+    await cp(join(parent, 'original'), directory, { recursive: true });
+    const found = [];
+    for (const path of [join(parent, 'original'), directory]) {
+      const store = await openDirectory(path);
+      found.push([heldIn(store).length, store.sessions.earlier(holder.sessionId)?.leases.length]);
+      await store.close();
+    }
+    expect(found).to.deep.equal([
+      [1, 1],
+      [1, undefined],
+    ]);
+  });
+
   for (const defersFlush of [false, true]) {
     it(`pauses grants and hand-offs as a copy, at each start until one pause has ended${defersFlush ? ', with --defer-flush' : ''} (S1)`, async () => {
       const original = await openDirectory(join(parent, 'original'));

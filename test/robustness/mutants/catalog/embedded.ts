@@ -216,6 +216,6 @@ export const EMBEDDED_MUTANTS: readonly Mutant[] = [
         replacement: ';',
       },
     ],
-    test: 'confirms no unary lock on a copy, also after a restart and after the pause (S1)',
+    test: 'keeps the leases of a copy from their lock keys (S1)',
   },
 ];
