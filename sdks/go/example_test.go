@@ -112,7 +112,10 @@ func ExampleClient_Schedule() {
 }
 
 func ExampleOnce() {
-	intent := holdfast.Intent[int]{Key: "welcome/ada", Fingerprint: map[string]string{"to": "ada@example.com"}}
+	// This key names a business fact, so its record must not expire.
+	intent := holdfast.Intent[int]{
+		Key: "welcome/ada", Fingerprint: map[string]string{"to": "ada@example.com"}, Keep: holdfast.Forever,
+	}
 	answer, err := holdfast.Once(ctx, client, intent, func(lease *holdfast.Lease) (int, error) {
 		request, err := http.NewRequestWithContext(lease.Context(), "POST", "https://mail.example.com/welcome/ada", nil)
 		if err != nil {

@@ -46,7 +46,13 @@ type Intent[T any] struct {
 	// with which result. If it reports that the work is not done, the work runs. Without it, Once fails with
 	// ErrOutcomeUnknown until an operator settles the key.
 	IfUnknown func(*Lease) (result T, isDone bool, err error)
+	// Keep is how long the finished record is replayed, after which the key counts as new: at least a second, or
+	// Forever for a key that names a business fact. It defaults to the server's --intents-keep.
+	Keep time.Duration
 }
+
+// maxKeepMs is a thousand years, the longest period that a server accepts.
+const maxKeepMs = 365_000 * 86_400_000
 
 // Retry is an Intent.IfUnknown that always runs the work again. It suits work that is safe to repeat.
 func Retry[T any](*Lease) (result T, isDone bool, err error) { return result, false, nil }
@@ -87,9 +93,15 @@ func once[T any](
 	if work == nil {
 		return none, newError(ErrRefused, "invalid work: give a function")
 	}
+	if intent.Keep != 0 && intent.Keep < time.Second {
+		return none, newError(ErrRefused, "invalid Keep %v: give at least a second, or holdfast.Forever", intent.Keep)
+	}
 	call := onceCall[T]{intent: intent, work: work}
 	if call.records, err = newRecords(c, intent.Key, intent.Fingerprint); err != nil {
 		return none, err
+	}
+	if call.keepMs = intent.Keep.Milliseconds(); intent.Keep == Forever {
+		call.keepMs = maxKeepMs
 	}
 	// If the key is too long for a lock name, the name is a hash and the lease's value carries the key.
 	name, value := codec.LeaseNameOf(call.key)

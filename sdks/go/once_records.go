@@ -37,8 +37,8 @@ const (
 // record is what the servers keep for an idempotency key of Once (the protocol's message Intent): whether the work has
 // begun, and its outcome. State is empty if the key has no record.
 type record struct {
-	State, Fingerprint, BegunAt, LeaseID string
-	Result                               struct {
+	State, Fingerprint, BegunAt, LeaseID, KeepMs string
+	Result                                       struct {
 		JSON    string
 		Missing *string
 	}
@@ -53,6 +53,8 @@ type records struct {
 	key, fingerprint string
 	// sequencers are the fields of the request that are not compared, because a retry may come under a new lease.
 	sequencers []string
+	// keepMs is the record's own retention period, or 0 for the server's.
+	keepMs int64
 	// retryFor is how long a call is repeated during an outage.
 	retryFor time.Duration
 	// writer is the key's lease during the write of an outcome.
@@ -121,9 +123,16 @@ func (r records) begin(ctx context.Context, lease *Lease, takeOver bool) (record
 	attempt := map[string]string{
 		"namespace": r.client.namespace, "key": r.key, "leaseId": lease.id, "token": strconv.FormatUint(lease.token, 10),
 	}
-	known, err := r.read(ctx, "Begin", map[string]any{
+	request := map[string]any{
 		"attempt": attempt, "fingerprint": r.fingerprint, "clientName": r.client.name, "takeOver": takeOver,
-	})
+	}
+	if r.keepMs != 0 {
+		request["keepMs"] = strconv.FormatInt(r.keepMs, 10)
+	}
+	known, err := r.read(ctx, "Begin", request)
+	if r.keepMs != 0 && known.State == stateNew && known.KeepMs == "" {
+		return record{}, newError(ErrRefused, "Keep not supported: the server would let %s expire; upgrade the server", r.key)
+	}
 	if known.State == "" || known.Fingerprint == r.fingerprint {
 		return known, err
 	}

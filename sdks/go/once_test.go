@@ -2,7 +2,9 @@ package holdfast
 
 import (
 	"context"
+	"encoding/json"
 	"net/http"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -27,11 +29,31 @@ func TestOnceWaitsThroughAnOutage(t *testing.T) {
 	}
 }
 
-func TestOnceRefusesAnInvalidKeyOrFingerprint(t *testing.T) {
+func TestOnceRefusesAnInvalidIntent(t *testing.T) {
 	f := start(t, nil)
-	for _, intent := range []Intent[int]{{}, {Key: "\xff"}, {Key: "a", Fingerprint: "\xff"}} {
+	for _, intent := range []Intent[int]{{}, {Key: "\xff"}, {Key: "a", Fingerprint: "\xff"}, {Key: "a", Keep: 30}} {
 		_, err := Once(context.Background(), f.Client, intent, func(*Lease) (int, error) { panic("the work ran") })
 		expect(t, err, ErrRefused)
+	}
+}
+
+func TestOnceSendsKeepAndRefusesAServerThatIgnoresIt(t *testing.T) {
+	sent := make(chan string, 1)
+	f := start(t, map[string]http.HandlerFunc{
+		"Get": reply(200, `{}`), "Fail": reply(200, `{"recorded":true}`),
+		"Begin": func(w http.ResponseWriter, r *http.Request) {
+			var request struct{ KeepMs string }
+			json.NewDecoder(r.Body).Decode(&request)
+			sent <- request.KeepMs
+			reply(200, `{"intent":{"state":"STATE_NEW"}}`)(w, r)
+		},
+	})
+	for keep, want := range map[time.Duration]string{time.Minute: "60000", Forever: "31536000000000"} {
+		never := func(*Lease) (int, error) { panic("the work ran") }
+		_, err := Once(context.Background(), f.Client, Intent[int]{Key: "a", Keep: keep}, never)
+		if expect(t, err, ErrRefused); <-sent != want || !strings.Contains(err.Error(), "Keep not supported") {
+			t.Error(keep, err)
+		}
 	}
 }
 

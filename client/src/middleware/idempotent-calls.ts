@@ -1,7 +1,7 @@
 import { checkBoolean, invalid } from '../arguments/validation.js';
 import { InvalidArgumentError } from '../errors.js';
 import { callerKey } from '../once/key.js';
-import { checkKindOfWork } from '../once/options.js';
+import { checkKeep, checkKindOfWork } from '../once/options.js';
 import { RESULT_FORMAT, type ResultFormat } from '../once/result.js';
 import { randomId } from '../runtime/system-random.js';
 
@@ -68,6 +68,7 @@ export class IdempotentCalls<Request, Scope, Answer> {
     checkCallbacks({ caller, fingerprint });
     checkBoolean('keyRequired', keyRequired);
     checkKindOfWork(rest);
+    checkKeep(rest);
     for (const name of adapterOptions) Reflect.deleteProperty(rest, name);
     this.#onceOptions = { ...rest, waitMs, [RESULT_FORMAT]: format };
   }

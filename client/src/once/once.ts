@@ -22,7 +22,14 @@ import { isOutage } from '../sql/sql-error.js';
 import { Attempt } from './attempt.js';
 import { COMPLETION_MISSING, type FinishedRecord, Intent, isFinished } from './intent.js';
 import { markLeaving, watchNestedCalls } from './nothing-done.js';
-import { checkKindOfWork, type KeyLeaseOptions, type OnceAnswer, type OnceOptions, type Verdict } from './options.js';
+import {
+  checkKeep,
+  checkKindOfWork,
+  type KeyLeaseOptions,
+  type OnceAnswer,
+  type OnceOptions,
+  type Verdict,
+} from './options.js';
 import { DEFAULT_WAIT_MS, OutageWait } from './outage-wait.js';
 import { outcomeWait } from './outcome-wait.js';
 import type { IntentAttempt, IntentFailure, IntentRecord, IntentRecords, IntentResult } from './records.js';
@@ -58,6 +65,7 @@ const ONCE_OPTIONS: OptionKeys<OnceOptions<unknown>> = {
   fingerprint: true,
   ifUnknown: true,
   requireCompletion: true,
+  keepMs: true,
   waitMs: true,
   ttlMs: true,
   maxHoldMs: true,
@@ -84,8 +92,9 @@ export async function once<Result>(
     throw invalid('ifUnknown', ifUnknown, "'fail', 'retry' or a function");
   checkKindOfWork({ ...options, records });
   checkWork('fn', work, 'a function that does the work');
+  const keepMs = checkKeep(options);
   try {
-    return await new OnceCall(host, key, { ...options, records }, work).run();
+    return await new OnceCall(host, key, { ...options, keepMs, records }, work).run();
   } catch (error) {
     throw error instanceof LeaseLostError ? retryableLoss(error) : markLeaving(error);
   }
@@ -250,6 +259,7 @@ class OnceCall<Result> {
       fingerprint,
       clientName: this.host.client.name,
       takeOver,
+      keepMs: this.options.keepMs,
       repeatable: this.#isRepeatable,
       transactional: this.#isTransactional,
     });

@@ -5,6 +5,10 @@ import type { AsJson } from './as-json.js';
 import { type Attempt, isTransactional } from './attempt.js';
 import type { IntentRecords } from './records.js';
 
+const MIN_KEEP_MS = 1_000;
+/** A thousand years, the longest period that a server accepts. */
+const MAX_KEEP_MS = 365_000 * 86_400_000;
+
 /** The options of `Client.once` that apply to acquiring the key's lease. */
 export interface KeyLeaseOptions {
   /** The time to live of the key's lease in milliseconds. Default: the server's. */
@@ -44,6 +48,12 @@ export interface OnceOptions<Result> extends KeyLeaseOptions {
    * `records`, and no `ifUnknown`.
    */
   readonly requireCompletion?: boolean | undefined;
+  /**
+   * How long the server replays the finished record, in milliseconds, after which the key counts as new: at least 1,000,
+   * or `Infinity` for a key that names a business fact. Default: the server's `--intents-keep`. With `records`, give
+   * `keepMs` to `postgresRecords` instead.
+   */
+  readonly keepMs?: number | undefined;
   /** How long to wait before the work, for a running attempt or through an outage, in milliseconds. Default: 30,000. */
   readonly waitMs?: number | undefined;
 }
@@ -60,6 +70,16 @@ export function checkKindOfWork({ ifUnknown, records, requireCompletion = false 
       'transaction, such as a call to a bank. Set `requireCompletion: true` only if it has none',
     { reason: 'FIELD_INVALID', field: 'ifUnknown' },
   );
+}
+
+/** Validates `keepMs`, and returns the period to send to the server. @internal */
+export function checkKeep({ keepMs, records }: OnceOptions<unknown>): number | undefined {
+  if (keepMs === undefined) return undefined;
+  if (records !== undefined)
+    throw invalid('keepMs', keepMs, 'left out with `records`; write `postgresRecords(pool, { keepMs })`');
+  if (keepMs !== Infinity && !(Number.isInteger(keepMs) && keepMs >= MIN_KEEP_MS))
+    throw invalid('keepMs', keepMs, `a whole number of at least ${MIN_KEEP_MS}, or Infinity to keep the key for ever`);
+  return Math.min(keepMs, MAX_KEEP_MS);
 }
 
 /** The outcome of an earlier attempt, as `ifUnknown` found it. Any other shape is an error. */

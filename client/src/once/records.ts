@@ -88,6 +88,8 @@ export interface BeginOptions {
   readonly clientName: string;
   /** Whether to take over from an unfinished earlier attempt. */
   readonly takeOver: boolean;
+  /** The finished record's own retention period. Only the server's store gets this. */
+  readonly keepMs?: number | undefined;
   /** Whether the work may run again, so that the record need not be on disk before the work starts. */
   readonly repeatable?: boolean;
   /** Whether all effects commit together with the completion. Only then may the unfinished record expire. */

@@ -35,13 +35,6 @@ export interface Settled {
   readonly before: ServerIntent | undefined;
 }
 
-/** A retention period in place of the server's. */
-interface OwnKeep {
-  readonly keepMs: bigint;
-  /** Called if a server has begun a record without the period. */
-  readonly onIgnored: () => void;
-}
-
 /** Stores idempotency records through the session's server, or through another if that one fails. */
 export class ServerRecords implements IntentRecords {
   readonly maxResultBytes = MAX_RESULT_BYTES;
@@ -53,13 +46,7 @@ export class ServerRecords implements IntentRecords {
     private readonly clientName = '',
     /** Makes calls on a connection of their own. */
     private readonly elsewhere?: IntentCalls,
-    private readonly own?: OwnKeep,
   ) {}
-
-  /** Returns a store whose new records have their own retention period. */
-  withKeep(own: OwnKeep): ServerRecords {
-    return new ServerRecords(this.calls, this.clock, this.clientName, this.elsewhere, own);
-  }
 
   async find(key: IntentKey, wait?: OutageWait): Promise<IntentRecord | undefined> {
     const { intent: found } = await this.lookUp(key, wait);
@@ -82,11 +69,17 @@ export class ServerRecords implements IntentRecords {
     return this.#try((calls) => calls.get(key));
   }
 
-  async begin(attempt: IntentAttempt, { fingerprint, clientName, takeOver }: BeginOptions): Promise<IntentRecord> {
-    const beginning = { fingerprint, clientName, takeOver, ...(this.own && { keepMs: this.own.keepMs }) };
+  async begin(
+    attempt: IntentAttempt,
+    { fingerprint, clientName, takeOver, keepMs }: BeginOptions,
+  ): Promise<IntentRecord> {
+    const beginning = { fingerprint, clientName, takeOver, ...(keepMs && { keepMs: BigInt(keepMs) }) };
     const begun = await this.#withRetries((calls) => calls.begin(serverAttempt(attempt), beginning));
     if (begun === undefined) throw new HoldfastError('SERVER', 'invalid response: the server returned no record', true);
-    if (begun.state === 'new' && begun.keepMs === undefined) this.own?.onIgnored();
+    if (keepMs && begun.state === 'new' && begun.keepMs === undefined) {
+      const message = `keep not supported: the server would let ${attempt.key} expire; upgrade the server`;
+      throw new HoldfastError('SERVER', message, false);
+    }
     return record(begun);
   }
 

@@ -156,25 +156,68 @@ describe('the output of holdfast once', () => {
     expect(await recordOf('devices')).to.include({ stdout: 'out\n', stderr: 'err\n' });
   });
 
-  it('goes straight to an empty file, so that a Node.js script that exits loses none of it', async () => {
-    const script = `console.log('x'.repeat(${BYTES - 1})); console.error('made'); process.exit(0)`;
-    const line = `HOLDFAST once report -- ${process.execPath} -e "${script}" >$DIR/report 2>$DIR/report.log`;
-    expect((await bash(line).result()).code).to.equal(0);
-    expect([(await textOf('report')).length, await textOf('report.log')]).to.deep.equal([BYTES, 'made\n']);
-    expect(await recordOf('report')).to.include({ stdout: 'x'.repeat(20 * 1_024), stderr: 'made\n', cut: true });
+  it('reaches any regular file whole, also from a Node.js script that exits at once', async () => {
+    const script = `console.log('x'.repeat(${20 * BYTES - 1})); process.exit(0)`;
+    const redirections = { replaced: '>', appended: '2>&1 >>', merged: '&>>' };
+    for (const [key, redirection] of Object.entries(redirections)) {
+      const line = `HOLDFAST once ${key} -- ${process.execPath} -e "${script}" ${redirection}$DIR/${key}`;
+      expect((await bash(line).result()).code, key).to.equal(0);
+      expect(await textOf(key), key).to.have.length(20 * BYTES);
+      expect(await recordOf(key), key).to.include({ stdout: 'x'.repeat(20 * 1_024), stderr: '', cut: true });
+    }
   });
 
-  it('passes through a pipe to a file that may hold other output, which is not recorded', async () => {
-    const once = (key: string): string => `HOLDFAST once ${key} -- sh -c 'stat -L -c %F /dev/stdout; echo err >&2'`;
-    const lines = {
-      appended: `${once('appended')} >>$DIR/appended`,
-      merged: `${once('merged')} >$DIR/merged 2>&1`,
-      continued: `{ echo before; ${once('continued')}; } >$DIR/continued`,
-    };
-    for (const [key, line] of Object.entries(lines)) {
-      await bash(line).result();
-      expect(await recordOf(key), key).to.include({ stdout: 'fifo\n', stderr: 'err\n' });
+  it('is copied to a file as it grows, and is recorded without what others write there', async () => {
+    const once = (key: string, other: string): string =>
+      `HOLDFAST once ${key} -- sh -c 'echo ${key}; until grep -q ${other} $DIR/shared; do sleep 0.1; done'`;
+    await bash(`{ ${once('ada', 'ben')} & ${once('ben', 'ada')}; wait; } >$DIR/shared`).result();
+    expect((await textOf('shared')).split('\n')).to.have.members(['ada', 'ben', '']);
+    for (const key of ['ada', 'ben']) expect(await recordOf(key)).to.include({ stdout: `${key}\n` });
+  });
+
+  it('keeps the order of both streams in one file, also through a pipe if its directory is gone', async () => {
+    const script = 'stat -L -c %F /dev/stderr | cut -c1-4; for i in 1 2 3; do echo out; echo err >&2; done';
+    for (const [kind, removal] of Object.entries({ regu: ':', fifo: 'rm -r $DIR/gone' })) {
+      const line = `mkdir -p $DIR/gone; exec 5>$DIR/gone/log; ${removal}`;
+      const { stdout } = await bash(
+        `${line}; HOLDFAST once ${kind} -- sh -c '${script}' >&5 2>&1; cat /dev/fd/5`,
+      ).result();
+      expect(stdout).to.equal(`${kind}\n${'out\nerr\n'.repeat(3)}`);
+      expect(await recordOf(kind)).to.include({ stdout, stderr: '' });
     }
+  });
+
+  it('is recorded separately for two files', async () => {
+    await bash(`HOLDFAST once apart -- sh -c 'echo out; echo err >&2' >$DIR/out 2>$DIR/err`).result();
+    expect([await textOf('out'), await textOf('err')]).to.deep.equal(['out\n', 'err\n']);
+    expect(await recordOf('apart')).to.include({ stdout: 'out\n', stderr: 'err\n' });
+  });
+
+  /** A step of a script that waits until the file has the text. */
+  const copied = (text: string, file: string): string => `until grep -q ${text} $DIR/${file}; do sleep 0.1; done`;
+
+  it('continues in a log after the command has opened /dev/stderr, which empties its own file', async () => {
+    const script = `echo one; ${copied('one', 'emptied')}; echo a longer line >/dev/stderr; echo two`;
+    await bash(`HOLDFAST once emptied -- sh -c '${script}' &>$DIR/emptied`).result();
+    expect(await textOf('emptied')).to.equal('one\na longer line\ntwo\n');
+  });
+
+  it('is corrected if the command goes back in its file, unless others have written to the target', async () => {
+    const once = (key: string, meanwhile: string): string => {
+      const script = `echo ....body; ${copied('body', key)}; ${meanwhile}; printf head 1<>/dev/stdout`;
+      return `{ echo before; HOLDFAST once ${key} -- sh -c '${script}'; } >$DIR/${key}`;
+    };
+    expect((await bash(once('header', ':')).result()).code).to.equal(0);
+    expect(await textOf('header')).to.equal('before\nheadbody\n');
+    expect(await recordOf('header')).to.include({ stdout: 'headbody\n' });
+    expect((await bash(once('crowded', 'echo other >>$DIR/crowded')).result()).code).to.equal(74);
+    expect(await textOf('crowded')).to.equal('before\n....body\nother\n');
+  });
+
+  it('reaches a file from a filter that ends just after the command (timed)', async () => {
+    const script = 'exec > >(sleep 0.1; tac); echo second; echo first';
+    await bash(`HOLDFAST once filter -- bash -c '${script}' >$DIR/filter`).result();
+    expect(await recordOf('filter')).to.include({ stdout: 'first\nsecond\n' });
   });
 
   it('breaks the pipe of a command whose reader has closed, even if the command opens it again', async () => {
@@ -200,9 +243,23 @@ describe('the output of holdfast once', () => {
     expect((await bash('HOLDFAST leader unwritten >/dev/full').result()).code).to.equal(74);
   });
 
-  it('exits with 74 if a file takes only a part of the last write', async () => {
-    writeFileSync(join(folder, 'nearly-full'), Buffer.alloc(4_096 * 1_024 - 1));
-    const { code } = await bash('ulimit -f 4096; HOLDFAST once part -- echo text >>$DIR/nearly-full').result();
+  const FULL_FILES = {
+    'the target takes only a part of the last write': 'echo text',
+    'the command has ignored that its own file is full': 'head -c 5M /dev/zero; true',
+  };
+  for (const [index, [when, script]] of Object.entries(FULL_FILES).entries()) {
+    it(`exits with 74 and leaves the outcome unknown if ${when}`, async () => {
+      writeFileSync(join(folder, 'nearly-full'), Buffer.alloc(index === 0 ? 4_096 * 1_024 - 1 : 0));
+      const once = `HOLDFAST once part-${index} -- bash -c '${script}'`;
+      const { code, stderr } = await bash(`ulimit -f 4096; ${once} >>$DIR/nearly-full`).result();
+      expect([code, (await bash(once).result()).code], stderr).to.deep.equal([74, 79]);
+      expect(stderr).to.include('returned 0, but its output is incomplete');
+    });
+  }
+
+  it('exits with 74 if its own messages go to the full file too', async () => {
+    writeFileSync(join(folder, 'full-log'), Buffer.alloc(4_096 * 1_024));
+    const { code } = await bash('ulimit -f 4096; HOLDFAST once full-log -- echo text &>>$DIR/full-log').result();
     expect(code).to.equal(74);
   });
 });

@@ -62,11 +62,8 @@ describe('holdfast once', () => {
     const args = ['--intents-keep', '1s'];
     const servers = await Promise.all([startServer({ args }), startServer({ args })]);
     const [from, to] = servers.map(({ address }) => address);
-    const once = async (server: string, text: string, ...flags: readonly string[]): Promise<string> => {
-      const { stdout, stderr } = await runHoldfast(['once', ...flags, '--', 'echo', text], { server });
-      expect(stderr).not.to.include('will expire');
-      return stdout;
-    };
+    const once = async (server: string, text: string, ...flags: readonly string[]): Promise<string> =>
+      (await runHoldfast(['once', ...flags, '--', 'echo', text], { server })).stdout;
     try {
       await once(from, 'first', 'lasting');
       await once(from, 'first', 'recurring', '--keep', '2s');

@@ -17,11 +17,11 @@ export type CommandEnd =
 /** Receives a command's output streams. */
 export interface CommandOutput {
   /** Called just before the start. Returns the command's stdout and stderr, where `pipe` makes a socket. */
-  open(): readonly ('inherit' | 'pipe' | number)[];
+  open(): readonly ('pipe' | number)[];
   /** Called with those sockets, if any, before the command can write anything. */
   follow(sockets: readonly (Readable | null)[]): void;
-  /** Called when the command has exited. Resolves when both streams are closed. */
-  readRest(): Promise<unknown>;
+  /** Called when the command has exited. Resolves when both streams are closed, or no process may still write. */
+  readRest(mayStillWrite: () => boolean): Promise<unknown>;
 }
 
 /** How a shell or a container reports that SIGKILL ended one of its steps, for example for lack of memory. */
@@ -83,7 +83,9 @@ export class CommandProcess {
           settle(end);
           return;
         }
-        void output.readRest().then(() => settle(end));
+        // On a terminal, the command has no process group of its own whose end would show.
+        const mayStillWrite = (): boolean => !this.hasOwnSession || trySignal(-Number(this.#child.pid), 0);
+        void output.readRest(mayStillWrite).then(() => settle(end));
         // After a stall, timers fire before the output is read.
         clock.after(OUTPUT_DRAIN_MS, () => clock.atTurnEnd(() => settle(end)));
       });
