@@ -18,4 +18,5 @@ async function sendReport(lease, at) {
   await sleep(everyMs / 5, undefined, { signal: lease.signal });
 }
 
-await client.schedule('report', { everyMs }, sendReport);
+// A report that falls into a restart is skipped.
+await client.schedule('report', { everyMs, catchUp: false }, sendReport);

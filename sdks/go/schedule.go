@@ -30,7 +30,7 @@ type Job struct {
 	Every time.Duration
 	// Tolerance is that of Tick.
 	Tolerance time.Duration
-	// CatchUp is that of Tick. With Cron it is required, and may be NoCatchUp.
+	// CatchUp is that of Tick. With Cron, or an Every of an hour or more, it is required, and may be NoCatchUp.
 	CatchUp *CatchUp
 	// OnError gets every error, with its tick or else the zero time. By default, errors are logged.
 	OnError func(err error, at time.Time)
@@ -89,9 +89,8 @@ func (j Job) check() error {
 		return newError(ErrRefused, `invalid job: Cron needs a TimeZone, such as "UTC", and Every takes none`)
 	case j.Cron == "" && (j.Every < minJobInterval || j.Every > maxJobInterval || j.Every%time.Millisecond != 0):
 		return newError(ErrRefused, "invalid interval %v: give whole milliseconds, from 100ms to 366 days", j.Every)
-	case j.Cron != "" && j.CatchUp == nil:
-		return newError(ErrRefused, "invalid job: Cron needs a CatchUp, so that a tick which falls into a deploy or an "+
-			"outage still runs. Set it to &holdfast.CatchUp{Within: …, Since: …}, or to holdfast.NoCatchUp to skip such a tick")
+	case j.CatchUp == nil && (j.Cron != "" || j.Every >= longInterval):
+		return newError(ErrRefused, catchUpChoice)
 	}
 	if err := checkText(j.Cron, j.TimeZone); err != nil {
 		return err

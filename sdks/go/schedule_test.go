@@ -43,16 +43,17 @@ func TestAnInvalidJobFailsTheCall(t *testing.T) {
 		"invalid interval":   {Every: 60},
 		"CatchUp.Within":     {Every: time.Hour, CatchUp: &CatchUp{Within: time.Second}},
 		"refused: no":        {Cron: "H * * * *", TimeZone: "UTC", CatchUp: NoCatchUp},
-		": no":               {Every: time.Hour},
+		": no":               {Every: time.Hour, CatchUp: NoCatchUp},
+		"an hour or more":    {Every: time.Hour},
 	} {
 		err := f.Schedule(context.Background(), "job", job, idle)
 		if expect(t, err, ErrRefused); !strings.Contains(err.Error(), want) {
 			t.Error(want, err)
 		}
 	}
-	expect(t, f.Schedule(context.Background(), "job", Job{Every: time.Hour}, nil), ErrRefused)
+	expect(t, f.Schedule(context.Background(), "job", Job{Every: time.Minute}, nil), ErrRefused)
 	f.Close()
-	expect(t, f.Schedule(context.Background(), "job", Job{Every: time.Hour}, idle), ErrClosed)
+	expect(t, f.Schedule(context.Background(), "job", Job{Every: time.Hour - time.Millisecond}, idle), ErrClosed)
 }
 
 func TestOnlyTheLatestTickRunsAndNoFailureEndsASchedule(t *testing.T) {
@@ -157,7 +158,7 @@ func TestADenialNamesThePermissionAndTheScheduleGoesOn(t *testing.T) {
 }
 
 func TestARunOutlivesTheContextOfItsScheduleButNotTheClient(t *testing.T) {
-	for _, catchUp := range []*CatchUp{nil, {Within: time.Hour, Since: time.Unix(0, 0)}} {
+	for _, catchUp := range []*CatchUp{NoCatchUp, {Within: time.Hour, Since: time.Unix(0, 0)}} {
 		f := start(t, map[string]http.HandlerFunc{"Begin": reply(200, `{"intent":{"state":"STATE_NEW"}}`)})
 		f.wall.Store(int64(time.Hour))
 		ctx, cancel := context.WithCancel(context.Background())

@@ -30,7 +30,8 @@ type Tick struct {
 	// Tolerance is how far the replicas' clocks may differ, and how late a tick may start. All replicas must use the
 	// same value, and 2.1 times the value must be within the server's maximum TTL. It defaults to 20 seconds.
 	Tolerance time.Duration
-	// CatchUp, if set, lets a tick start later than the tolerance, and records its outcome.
+	// CatchUp, if set, lets a tick start later than the tolerance, and records its outcome. With an Every of an hour or
+	// more it is required, and may be NoCatchUp.
 	CatchUp *CatchUp
 }
 
@@ -294,6 +295,8 @@ func (t Tick) resolve(now time.Time) (Tick, error) {
 	}
 	if t.CatchUp == NoCatchUp {
 		t.CatchUp = nil
+	} else if t.CatchUp == nil && t.Every >= longInterval {
+		return t, newError(ErrRefused, catchUpChoice)
 	}
 	switch {
 	case t.Tolerance < minTolerance || t.Tolerance > unary.MaxWait/3:

@@ -83,7 +83,9 @@ func TestATickIsNotClaimedEarlyOrByAnInvalidCall(t *testing.T) {
 	ctx := context.Background()
 	_, err := f.RunScheduled(ctx, "job", Tick{At: time.Unix(0, 0)}, nil)
 	expect(t, err, ErrRefused)
-	for _, tick := range []Tick{{}, {At: time.Now(), Every: time.Second}, {Every: 60}, {Every: 1e9, Tolerance: 20}} {
+	for _, tick := range []Tick{
+		{}, {At: time.Now(), Every: time.Second}, {Every: 60}, {Every: 1e9, Tolerance: 20}, {Every: time.Hour},
+	} {
 		_, err := f.RunScheduled(ctx, "job", tick, idle)
 		expect(t, err, ErrRefused)
 	}
@@ -94,7 +96,7 @@ func TestATickIsNotClaimedEarlyOrByAnInvalidCall(t *testing.T) {
 	_, err = f.RunScheduled(brief, "job", Tick{Every: time.Millisecond}, idle)
 	expect(t, err, context.DeadlineExceeded)
 	go f.Shutdown(ctx)
-	_, err = f.RunScheduled(ctx, "job", Tick{Every: time.Hour}, idle)
+	_, err = f.RunScheduled(ctx, "job", Tick{Every: time.Hour, CatchUp: NoCatchUp}, idle)
 	expect(t, err, ErrClosed)
 	if len(f.acquired) != 0 {
 		t.Fatal("claimed")
@@ -156,7 +158,7 @@ func TestRefusedTermsAreReportedOnlyWhenTheTickIsDue(t *testing.T) {
 		f := startInMemory(t, map[string]http.HandlerFunc{"Acquire": refusal})
 		brief, cancel := context.WithTimeout(context.Background(), 200*time.Millisecond)
 		defer cancel()
-		_, err := f.RunScheduled(brief, "job", Tick{Every: time.Hour}, idle, TTL(time.Hour))
+		_, err := f.RunScheduled(brief, "job", Tick{Every: time.Hour, CatchUp: NoCatchUp}, idle, TTL(time.Hour))
 		expect(t, err, context.DeadlineExceeded)
 	})
 }
@@ -169,7 +171,8 @@ func TestARefusedToleranceIsLoggedOnceBeforeTheTick(t *testing.T) {
 		f.transport.Log = log.New(&logged, "", 0)
 		for range 3 {
 			brief, cancel := context.WithTimeout(context.Background(), 500*time.Millisecond)
-			_, err := f.RunScheduled(brief, "job", Tick{Every: time.Hour, Tolerance: 3 * time.Minute}, idle)
+			tick := Tick{Every: time.Hour, Tolerance: 3 * time.Minute, CatchUp: NoCatchUp}
+			_, err := f.RunScheduled(brief, "job", tick, idle)
 			cancel()
 			expect(t, err, context.DeadlineExceeded)
 		}

@@ -13,7 +13,7 @@ export class GroupNames {
   /** The prefix of all the group's lock names. */
   readonly prefix: string;
 
-  constructor(group: string) {
+  constructor(readonly group: string) {
     this.prefix = `${group}/partition`;
   }
 
@@ -30,6 +30,16 @@ export class GroupNames {
 export function digestOf(partitions: readonly string[]): string {
   const sorted = partitions.map((partition) => Buffer.from(partition)).sort(Buffer.compare);
   return createHash('sha256').update(sorted.join('\n')).digest('hex').slice(0, 16);
+}
+
+/**
+ * Returns the count of partitions that a worker was given. The count is part of the id, so that a partition's lock also
+ * shows it after the worker has left. It is `undefined` for a list of names, and for releases before 0.18.0.
+ *
+ * @internal
+ */
+export function countOf(id: string): string | undefined {
+  return id.split('-of-')[1];
 }
 
 /** @internal */
@@ -104,10 +114,32 @@ export class GroupView implements WatchedChanges<GroupView> {
     return !ranges.has(digest) || partitions.every((partition) => this.ownerOf(partition) !== undefined);
   }
 
+  /** Returns the id of a worker that holds a partition, and is not known to have the given count and its digest. */
+  rivalOf(count: string, digest: string): string | undefined {
+    const prefix = this.names.partition('');
+    const isPeer = (id: string): boolean =>
+      countOf(id) === count || this.#held.get(this.names.worker(id))?.value === digest;
+    for (const [name, { value }] of this.#held) if (name.startsWith(prefix) && !isPeer(value)) return value;
+    return undefined;
+  }
+
   /** Returns the id of the worker that holds a partition; `undefined` if it is free. */
   ownerOf(partition: string): string | undefined {
     return this.#held.get(this.names.partition(partition))?.value;
   }
+}
+
+/**
+ * Returns a function that finds the member for which a worker must wait. With another count, a record belongs to another
+ * partition, so only one count works at a time. Members without a count never wait, and so go first. Without them, the
+ * oldest member does.
+ *
+ * @internal
+ */
+export function precedence(members: readonly Worker[]): (worker: Omit<Worker, 'token'>) => string | undefined {
+  const uncounted = members.filter(({ id }) => countOf(id) === undefined);
+  const first = uncounted.length > 0 ? uncounted : members.slice(0, 1);
+  return ({ digest, id }) => countOf(id) && first.find((member) => member.digest !== digest)?.id;
 }
 
 /**

@@ -18,7 +18,7 @@ import { whenAborted } from '../runtime/abort-watch.js';
 import type { Timer } from '../session/ports.js';
 import type { LeaseState } from '../session/request-state.js';
 import { type JobHost, pause } from './host.js';
-import { digestOf, GroupNames, GroupView, shareOf } from './partition-group.js';
+import { digestOf, GroupNames, GroupView, precedence, shareOf } from './partition-group.js';
 
 const MAX_PARTITIONS = 10_000;
 /** The mean pause between two passes, in which a worker compares its partitions with its share and corrects them. */
@@ -90,7 +90,8 @@ export async function runPartitions(
   checkSignal(signal);
   checkWork('fn', fn, 'a function to run for each partition');
   if (host.closing.aborted) throw abortReason(host.closing);
-  if (!signal?.aborted) await new PartitionWorker(host, names, list, settings, fn).run();
+  const count = typeof partitions === 'number' ? String(partitions) : undefined;
+  if (!signal?.aborted) await new PartitionWorker(host, names, list, count, settings, fn).run();
 }
 
 function checkPartitions(value: unknown): readonly string[] {
@@ -108,6 +109,7 @@ function checkPartitions(value: unknown): readonly string[] {
 /** A partition that this worker is requesting, working on or giving up. */
 interface Task {
   lease?: Lease;
+  hasStarted: boolean;
   isEnding: boolean;
   isInFunction: boolean;
 }
@@ -115,8 +117,9 @@ interface Task {
 /**
  * One `client.runPartitions` call. The worker announces itself by holding a membership lock, and watches the group's
  * locks to compute its share: the number of partitions that it should own. It takes free partitions up to its share,
- * and gives up those beyond it. An outdated view is harmless, because a function runs only under its partition's lease.
- * docs/internals/jobs.md has the rules.
+ * and gives up those beyond it. An outdated view is harmless, because a function runs only under its partition's lease,
+ * and a worker with a count looks for other counts with a new watch before it starts. docs/internals/jobs.md has the
+ * rules.
  */
 class PartitionWorker {
   readonly #id: string;
@@ -131,6 +134,7 @@ class PartitionWorker {
   /** Until this time, a new worker joins only a settled group: one that has finished rebalancing. */
   #joinsByMs: number;
   #hasView = false;
+  #hasWarned = false;
   /** How many functions have outlived their leases by `STUCK_MS`. */
   #stuckCount = 0;
   /** The group's members at the last pass, to notice a join or departure. */
@@ -146,10 +150,12 @@ class PartitionWorker {
     private readonly host: PartitionHost,
     private readonly names: GroupNames,
     private readonly partitions: readonly string[],
+    /** Set if the partitions were given as a count. */
+    private readonly count: string | undefined,
     private readonly options: PartitionOptions,
     private readonly fn: PartitionFunction,
   ) {
-    this.#id = Buffer.from(host.random.bytes(8)).toString('hex');
+    this.#id = Buffer.from(host.random.bytes(8)).toString('hex') + (count === undefined ? '' : `-of-${count}`);
     this.#digest = digestOf(partitions);
     this.#view = new GroupView(names);
     this.#joinsByMs = host.clock.nowMs() + (options.ttlMs ?? DEFAULT_JOIN_WAIT_MS);
@@ -228,8 +234,11 @@ class PartitionWorker {
     if (nowMs < this.#takesFromMs) return;
     const requests = active.filter(({ lease }) => lease === undefined).length;
     const free = this.partitions.filter((each) => !this.#tasks.has(each) && this.#view.ownerOf(each) === undefined);
+    const room = this.#mustCheck() ? 1 - active.length : MAX_REQUESTS - requests;
+    const wanted = Math.min(share - active.length, room, free.length);
+    if (wanted <= 0 || this.#waitsFor(this.#rivalIn(this.#view))) return;
     // Random choices keep the workers from all asking for the same partitions.
-    for (let left = Math.min(share - active.length, MAX_REQUESTS - requests, free.length); left > 0; left -= 1) {
+    for (let left = wanted; left > 0; left -= 1) {
       const [partition] = free.splice(Math.floor(this.host.random.unit() * free.length), 1);
       this.#track(this.#own(partition as string));
     }
@@ -237,7 +246,10 @@ class PartitionWorker {
 
   /** Returns how many partitions this worker should have; `undefined` if it should keep what it has. */
   #share(nowMs: number): number | undefined {
-    const workers = this.#view.workers();
+    const members = this.#view.workers();
+    const aheadOf = precedence(members);
+    if (this.#waitsFor(aheadOf({ id: this.#id, digest: this.#digest }))) return 0;
+    const workers = members.filter((member) => aheadOf(member) === undefined);
     const ids = workers.map(({ id }) => id);
     if (ids.join() !== this.#workerIds) this.#settlesAtMs = nowMs + SETTLE_MS;
     this.#workerIds = ids.join();
@@ -256,9 +268,40 @@ class PartitionWorker {
     );
   }
 
+  #rivalIn(view: GroupView): string | undefined {
+    return this.count && view.rivalOf(this.count, this.#digest);
+  }
+
+  /** Whether there is a worker to wait for. Warns of the first one. */
+  #waitsFor(id: string | undefined): boolean {
+    if (id !== undefined && !this.#hasWarned) {
+      this.#hasWarned = true;
+      const why = `has the count ${this.count} here, and takes no partition beside worker ${id}, whose count may differ`;
+      this.host.warn('HOLDFAST_WORKER_WAITING', `worker waiting: ${this.names.group} ${why}`);
+    }
+    return id !== undefined;
+  }
+
+  /** Whether workers with another count may have started, because this worker has no partition that keeps them out. */
+  #mustCheck(): boolean {
+    const isWorking = ({ hasStarted, lease }: Task): boolean => hasStarted && (lease?.remainingMs() ?? 0) > 0;
+    return this.count !== undefined && ![...this.#tasks.values()].some(isWorking);
+  }
+
+  /** The view can lag, but a new watch reads the store. So of two workers that start at once, one sees the other. */
+  async #isFreeOfRivals({ signal }: Lease): Promise<boolean> {
+    try {
+      for await (const view of this.host.watch(new GroupView(this.names), this.names.prefix, signal))
+        return this.#rivalIn(view) === undefined;
+    } catch (error) {
+      if (!signal.aborted) this.#fail(error);
+    }
+    return false;
+  }
+
   /** Requests a partition and, if it is granted, works on it until it is given up or lost. */
   async #own(partition: string): Promise<void> {
-    const task: Task = { isEnding: false, isInFunction: false };
+    const task: Task = { hasStarted: false, isEnding: false, isInFunction: false };
     this.#tasks.set(partition, task);
     const terms = { waitMs: 0, ttlMs: this.options.ttlMs, value: this.#id, signal: this.#stopping.signal };
     try {
@@ -269,10 +312,12 @@ class PartitionWorker {
         });
       if (lease === undefined) return;
       task.lease = lease;
+      if (!task.isEnding && this.#mustCheck() && !(await this.#isFreeOfRivals(lease))) task.isEnding = true;
+      task.hasStarted = !task.isEnding;
       this.#needsPass = true;
       // Unlike `using`, this waits for the function after a loss, so that a second one cannot start beside it.
       const stopWatching = this.#watchLoss(partition, task, lease);
-      if (!task.isEnding) await runWithLease(lease, () => this.#work(partition, task, lease));
+      if (task.hasStarted) await runWithLease(lease, () => this.#work(partition, task, lease));
       stopWatching();
       await lease.finish();
     } finally {

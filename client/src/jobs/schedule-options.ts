@@ -10,8 +10,10 @@ export const MAX_PERIOD_MS = 366 * MAX_WAIT_MS;
 const MIN_TOLERANCE_MS = 500;
 /** A tick that fails at once is followed by the next, so this also bounds the rate of errors. */
 const MIN_INTERVAL_MS = 100;
+const LONG_INTERVAL_MS = 3_600_000;
 const CATCH_UP_CHOICE =
-  'given with cron: { withinMs, since } runs a tick that a restart or an outage has delayed, and false skips it';
+  'given with cron, or an everyMs of an hour or more: { withinMs, since } runs a tick that a restart or an outage ' +
+  'has delayed, and false skips it';
 
 type Bounds = Readonly<Record<'minTtlMs' | 'maxTtlMs', number>>;
 
@@ -40,7 +42,10 @@ export interface CatchUp {
 
 /** The options of a job whose function Holdfast calls itself. */
 export interface JobOptions extends ScheduleOptions {
-  /** With `false`, a tick is lost unless it starts within `toleranceMs`. Required with `cron`; otherwise `false`. */
+  /**
+   * With `false`, a tick is lost unless it starts within `toleranceMs`. Required with `cron`, and with an `everyMs` of
+   * an hour or more. Otherwise the default is `false`.
+   */
   readonly catchUp?: CatchUp | false | undefined;
 }
 
@@ -117,15 +122,22 @@ export function checkRecurring(name: string, options: RecurringOptions): void {
     if (!timeZone) throw invalid('timeZone', timeZone, "the zone of cron, such as 'Europe/Berlin' or 'UTC'");
     checkName('timeZone', timeZone);
     checkCron(cron);
-    if (options.catchUp === undefined) throw invalid('catchUp', undefined, CATCH_UP_CHOICE);
   }
   checkSchedule(options);
   checkCatchUp(name, options);
   if (onError !== undefined && typeof onError !== 'function') throw invalid('onError', onError, 'a function');
 }
 
-/** Validates `catchUp`, and that the job's name leaves room for the keys of its records. @internal */
-export function checkCatchUp(name: string, { catchUp, toleranceMs = DEFAULT_TOLERANCE_MS }: JobOptions): void {
+/**
+ * Validates `catchUp`, and that the job's name leaves room for the keys of its records. A job whose next tick may be
+ * far away must say whether it catches up.
+ *
+ * @internal
+ */
+export function checkCatchUp(name: string, options: JobOptions & Pick<RecurringOptions, 'cron' | 'everyMs'>): void {
+  const { catchUp, cron, everyMs = 0, toleranceMs = DEFAULT_TOLERANCE_MS } = options;
+  if (catchUp === undefined && (cron !== undefined || everyMs >= LONG_INTERVAL_MS))
+    throw invalid('catchUp', undefined, CATCH_UP_CHOICE);
   if (catchUp === undefined || catchUp === false) return;
   if (typeof catchUp !== 'object' || catchUp === null)
     throw invalid('catchUp', catchUp, '{ withinMs, since } or false');

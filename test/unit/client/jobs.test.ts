@@ -1,12 +1,13 @@
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
+import { mock } from 'node:test';
 import type { Client, PartitionFunction, PartitionOptions } from '@holdfast/client';
 import { type Clock, connectInProcess } from '@holdfast/client/in-process';
 import { InProcessServer } from '@holdfast/server/in-process';
 import { expect } from 'chai';
 import { outcomeOf } from '#support/client/harness.js';
 import { pageText } from '#support/markdown-blocks.js';
-import { digestOf } from '../../../client/src/jobs/partition-group.js';
+import { digestOf, GroupView } from '../../../client/src/jobs/partition-group.js';
 import { Network } from '../../../testing/src/network.js';
 import { openTestServer, type TestServer } from '../../../testing/src/test-server.js';
 import { VirtualClock } from '../../../testing/src/virtual-clock.js';
@@ -60,6 +61,16 @@ describe('a scheduled tick', () => {
     delayed.network.delayMs = 400;
     const [outcome] = await Promise.all([delayed.client.runScheduled('job', options, () => 1), clock.advance(5_000)]);
     expect(outcome).to.include({ ran: false, reason: 'late' });
+  });
+
+  it('of an interval of an hour or more needs a choice of whether it catches up', async () => {
+    const { client } = await replica();
+    const jobs = [{ everyMs: 3_600_000 }, { everyMs: 3_600_000, catchUp: false }, { everyMs: 3_599_999 }] as const;
+    const signal = AbortSignal.abort('accepted');
+    const calls = jobs.map((job) => client.runScheduled('job', { ...job, signal }, String).catch(String));
+    const [refused, ...accepted] = await Promise.all(calls);
+    expect(refused).to.include('catchUp is undefined; it must be given with cron, or an everyMs of an hour or more');
+    expect(accepted).to.deep.equal(['accepted', 'accepted']);
   });
 
   it('outlasts an outage within the tolerance, and reports a longer one', async () => {
@@ -193,7 +204,12 @@ describe('a partition worker', () => {
   });
 
   /** Starts a worker whose functions run until they are told to stop, and returns the partitions that it works on. */
-  function work(client: Client, count: number, options: PartitionOptions = {}, after?: (partition: string) => unknown) {
+  function work(
+    client: Client,
+    count: number | readonly string[],
+    options: PartitionOptions = {},
+    after?: (partition: string) => unknown,
+  ) {
     const working: string[] = [];
     const left = client.runPartitions('group', count, { onError: String, ...options }, async (partition, lease) => {
       working.push(partition);
@@ -240,6 +256,80 @@ describe('a partition worker', () => {
       expect(workers.map(({ working }) => working.length)).to.deep.equal([2, 2, 2]);
     });
   }
+
+  describe('beside workers with other partitions', () => {
+    let warnings: string[];
+    const sizes = (...workers: ReturnType<typeof work>[]): number[] => workers.map(({ working }) => working.length);
+    const start = async (count: number | readonly string[], after?: () => unknown) => {
+      const leave = new AbortController();
+      const worker = work(await holdfast.connect(), count, { signal: leave.signal, ttlMs: 5_000 }, after);
+      await holdfast.advance(10_000);
+      return { ...worker, leave: () => leave.abort() };
+    };
+
+    beforeEach(() => {
+      warnings = [];
+      mock.method(process, 'emitWarning', (message: string) => warnings.push(message));
+    });
+    afterEach(() => mock.restoreAll());
+
+    it('starts with a new count only when the functions of the old count have returned, and says why once', async () => {
+      const returned = new AbortController();
+      let stops = 0;
+      const old = await start(4, () => {
+        stops += 1;
+        return once(returned.signal, 'abort');
+      });
+      const [one, other] = [await start(8), await start(8)];
+      expect([stops, ...sizes(old, one, other)]).to.deep.equal([0, 4, 0, 0]);
+      old.leave();
+      await holdfast.advance(10_000);
+      expect(sizes(old, one, other)).to.deep.equal([4, 0, 0]);
+      returned.abort();
+      await holdfast.advance(10_000);
+      expect(sizes(old, one, other)).to.deep.equal([0, 4, 4]);
+      expect(warnings).to.have.length(2);
+      expect(warnings[0]).to.match(/^worker waiting: group has the count 8 here, .* worker \w{16}-of-4, /);
+    });
+
+    it("follows the oldest member's count", async () => {
+      const [first, second, third] = [await start(4), await start(8), await start(4)];
+      expect(sizes(first, second, third)).to.deep.equal([2, 0, 2]);
+      first.leave();
+      await holdfast.advance(10_000);
+      expect(sizes(first, second, third)).to.deep.equal([0, 8, 0]);
+    });
+
+    it('does not start beside another count that its outdated view has missed', async () => {
+      const { apply } = GroupView.prototype;
+      let main: GroupView | undefined;
+      mock.method(GroupView.prototype, 'apply', function (this: GroupView, response: Parameters<typeof apply>[0]) {
+        main ??= this;
+        const names = response.names.filter(({ name }) => this !== main || name !== 'group/partition/7');
+        apply.call(this, { ...response, names });
+      });
+      const rival = await holdfast.client.acquire('group/partition/7', { value: 'other-of-8' });
+      const worker = await start(4);
+      expect(sizes(worker)).to.deep.equal([0]);
+      await rival.release();
+      await holdfast.advance(5_000);
+      expect(sizes(worker)).to.deep.equal([4]);
+    });
+
+    it('makes way for a worker without a count, which never waits, unless that has the same partitions', async () => {
+      const [counted, alike] = [await start(2), await start(['0', '1'])];
+      expect(sizes(counted, alike)).to.deep.equal([1, 1]);
+      alike.leave();
+      const other = await start(['0', 'a', 'b']);
+      expect(sizes(counted, other)).to.deep.equal([0, 3]);
+    });
+
+    it('lets different lists of names work together', async () => {
+      const [old, next] = [await start(['a', 'b']), await start(['a', 'b', 'c'])];
+      expect([...old.working, ...next.working]).to.have.members(['a', 'b', 'c']);
+      expect([old.working.length > 0, warnings]).to.deep.equal([true, []]);
+    });
+  });
 
   it('reports a failure after it was told to stop, but not the cancellation itself', async () => {
     const [leave, errors] = [new AbortController(), [] as unknown[]];

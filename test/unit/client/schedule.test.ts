@@ -228,6 +228,7 @@ describe('schedule', () => {
       [{ ...CRON, everyMs: 1_000 }, /^everyMs/],
       [{ everyMs: 1_000, timeZone: 'UTC' }, /^timeZone/],
       [{ everyMs: 99 }, /^everyMs/],
+      [{ everyMs: 3_600_000 }, /^catchUp is undefined; it must be given with cron, or an everyMs of an hour or more/],
       [{ ...CRON, at: new Date() }, /\bat\b/],
       [{ ...CRON, onError: 'log' }, /^onError/],
       [{ ...CRON, cron: 'H 3 * * *' }, /random/],

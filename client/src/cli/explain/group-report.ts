@@ -3,7 +3,7 @@
  * a membership lock whose value is a digest (hash) of its list of partitions, and one lock for each partition that it
  * owns, whose value is the worker's id. docs/internals/jobs.md has the rules.
  */
-import { digestOf, GroupNames, shareOf } from '../../jobs/partition-group.js';
+import { digestOf, GroupNames, precedence, shareOf } from '../../jobs/partition-group.js';
 import type { ListedLease } from '../calls/lease-listing.js';
 
 /** To recover a list `0` to `n - 1` from its digest, every `n` up to this is tried. All 10,000 would take seconds. */
@@ -20,6 +20,8 @@ export interface GroupWorker {
   /** How many partitions the worker should hold; `undefined` if its list is unknown. */
   readonly share: number | undefined;
   readonly partitions: readonly string[];
+  /** The id of the member with other partitions for which this worker waits. */
+  readonly waitsFor?: string;
   readonly isConnected: boolean;
 }
 
@@ -34,7 +36,7 @@ export interface GroupReport {
   readonly workers: readonly GroupWorker[];
   /** More than one list means that the workers disagree. */
   readonly lists: readonly PartitionList[];
-  /** The partitions of the known lists that nobody holds. */
+  /** The partitions of the known lists that nobody holds, except those of workers that wait. */
   readonly unowned: readonly string[];
 }
 
@@ -52,6 +54,7 @@ export function groupReport(group: string, leases: readonly ListedLease[]): Grou
   const heldBy = (ids: readonly string[]): string[] =>
     [...held].flatMap(([partition, { value = '' }]) => (ids.includes(value) ? [partition] : []));
   const workers = new Map<string, GroupWorker>();
+  const aheadOf = precedence(members);
   const lists = [...new Set(members.map(({ digest }) => digest))].map((digest): PartitionList => {
     const alike = members.filter((member) => member.digest === digest);
     const others = members.filter((member) => member.digest !== digest);
@@ -60,8 +63,10 @@ export function groupReport(group: string, leases: readonly ListedLease[]): Grou
     const heldByOthers = new Set(heldBy(others.map(({ id }) => id)));
     const count = partitions?.filter((partition) => !heldByOthers.has(partition)).length;
     for (const { id, lease } of alike) {
+      const waitsFor = aheadOf({ id, digest });
       const share = count === undefined ? undefined : Math.max(0, shareOf(id, alike, count));
-      workers.set(id, { id, ...clientOf(lease), digest, share, partitions: heldBy([id]) });
+      const waiting = waitsFor !== undefined && { share: 0, waitsFor };
+      workers.set(id, { id, ...clientOf(lease), digest, share, partitions: heldBy([id]), ...waiting });
     }
     return { digest, workers: alike.length, partitions };
   });
@@ -70,7 +75,9 @@ export function groupReport(group: string, leases: readonly ListedLease[]): Grou
     if (!workers.has(id))
       workers.set(id, { id, ...clientOf(lease), digest: undefined, share: 0, partitions: heldBy([id]) });
   }
-  const known = new Set(lists.flatMap(({ partitions = [] }) => partitions));
+  const isWorked = ({ digest }: PartitionList): boolean =>
+    members.some((member) => member.digest === digest && aheadOf(member) === undefined);
+  const known = new Set(lists.filter(isWorked).flatMap(({ partitions = [] }) => partitions));
   return {
     workers: [...workers.values()],
     lists,

@@ -39,10 +39,11 @@ function listText(list: PartitionList | undefined): string {
   return `${what} (${escaped(list.digest.slice(0, 6))})`;
 }
 
-function workerDetail({ digest, isConnected, partitions, share }: GroupWorker): string {
+function workerDetail({ digest, isConnected, partitions, share, waitsFor }: GroupWorker): string {
   if (!isConnected) return 'disconnected: its partitions are free when their leases expire';
   // Only members of the group publish a digest. The "function" is the application's work on a partition.
   if (digest === undefined) return 'not a member: it is leaving, or its function is stuck';
+  if (waitsFor !== undefined) return `waits for ${escaped(waitsFor)}, which has other partitions`;
   return share !== undefined && partitions.length > share ? 'above its share until a function returns' : '';
 }
 

@@ -75,7 +75,7 @@ func expectAllRefused(t *testing.T, config holdfast.Config, text string) {
 	_, tickErr := client.RunScheduled(ctx, "a", holdfast.Tick{At: time.Now()}, run)
 	for _, err := range []error{
 		holdersErr, onceErr, tickErr, client.Campaign(ctx, "a", nil), client.Watch(ctx, "a", nil),
-		client.Schedule(ctx, "a", holdfast.Job{Every: time.Hour}, run),
+		client.Schedule(ctx, "a", holdfast.Job{Every: time.Hour, CatchUp: holdfast.NoCatchUp}, run),
 		client.Schedule(ctx, "a", holdfast.Job{Cron: "0 3 * * *", TimeZone: "UTC", CatchUp: holdfast.NoCatchUp}, run),
 	} {
 		expect(t, err, holdfast.ErrRefused)

@@ -32,6 +32,12 @@ function linesOf(...workers: readonly ListedLease[][]): string {
 }
 
 describe('explaining a partition group', () => {
+  it('shows a worker that waits for another count, and does not miss owners for its partitions', () => {
+    expect(linesOf(worker('a-of-2', numbers(2), [0, 1]), worker('b-of-4', numbers(4), [])))
+      .to.match(/4 partitions +0 +nothing +waits for a-of-2, which has other partitions\n/)
+      .and.to.include('every partition has an owner');
+  });
+
   it('shows shares, partitions without an owner, and workers that disagree about the list', () => {
     const old = numbers(8);
     expect(
