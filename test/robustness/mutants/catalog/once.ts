@@ -220,6 +220,19 @@ export const ONCE_MUTANTS: readonly Mutant[] = [
     test: 'once: a refusal or a restart',
   },
   {
+    id: 'once-unwritten-output',
+    title: 'a command whose output did not reach its file is not recorded as done',
+    edits: [
+      {
+        file: 'client/src/cli/actions/once-command.ts',
+        original: 'throw new UnwrittenError();',
+        replacement: 'void 0;',
+      },
+    ],
+    tests: ['test/e2e/cli/cli-once-output.test.ts'],
+    test: 'leaves the outcome unknown if the target takes only a part of the last write',
+  },
+  {
     id: 'once-other-server',
     title: 'a failed call on records goes to another server',
     edits: [
