@@ -121,4 +121,28 @@ export const JOBS_MUTANTS: readonly Mutant[] = [
     ],
     test: 'keeps the lease of a partition that it gives up until the function has returned',
   },
+  {
+    id: 'partition-count-check',
+    title: 'a worker looks for other counts with a new watch before it starts',
+    edits: [
+      {
+        file: 'client/src/jobs/partitions.ts',
+        original: 'return this.#rivalIn(view) === undefined;',
+        replacement: 'return view !== undefined;',
+      },
+    ],
+    test: 'does not start beside another count that its outdated view has missed',
+  },
+  {
+    id: 'partition-count-rival',
+    title: 'the partitions of a worker that has left keep another count out',
+    edits: [
+      {
+        file: 'client/src/jobs/partition-group.ts',
+        original: 'countOf(id) === count ||',
+        replacement: '!this.#held.has(this.names.worker(id)) ||',
+      },
+    ],
+    test: 'starts with a new count only when the functions of the old count have returned',
+  },
 ];
