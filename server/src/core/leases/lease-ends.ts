@@ -16,6 +16,10 @@ import { isPending } from '../model/request-state.js';
 import type { Attachment } from '../model/session.js';
 import { queueKey, sealedHash } from '../names.js';
 import type { LeaseEnd, ReleaseAnswer, ReleaseEntry } from '../ports/index.js';
+import { Deadline } from '../structures/timer-queue.js';
+
+/** How long a server waits for the announcement of a move, which the store's answers can overtake. */
+const ANNOUNCEMENT_MS = 3_000;
 
 /**
  * Ends leases: by release, expiry, revocation or displacement (the store no longer has the lease), or together with
@@ -218,15 +222,34 @@ export class LeaseEnds {
   }
 
   #finish(request: LeaseRequest, cause: LeaseEnd): void {
-    const end = this.#classify(request, cause);
-    const { lease } = request;
+    const { ctx } = this;
     for (const { resource } of request.places) resource.removeHolder(request);
-    this.ctx.endRequest(request);
-    if (lease === undefined) return;
-    if (request.isLostToHolder && isLoss(end)) this.#logLoss(request, end);
-    const nowMs = this.ctx.nowMs();
-    const heldMs = nowMs - lease.grantedAtMs;
-    this.ctx.telemetry.leaseEnded(end, heldMs, Math.max(0, request.deadlines.clientMs - nowMs));
+    ctx.endRequest(request);
+    if (request.lease === undefined) return;
+    const nowMs = ctx.nowMs();
+    const session = request.isDisplaced && ctx.peers.isShared ? ctx.sessions.get(request.owner.id) : undefined;
+    if (session !== request.owner || session.recipient !== undefined || request.hasMoved) {
+      this.#report(request, cause, nowMs);
+      return;
+    }
+    // A client without a stream here may have released the lease at another server.
+    session.unreportedEnds += 1;
+    const report = new Deadline(session, () => {
+      session.unreportedEnds -= 1;
+      this.#report(request, cause, nowMs);
+      session.settle();
+    });
+    ctx.timers.set(report, nowMs + ANNOUNCEMENT_MS);
+  }
+
+  /** Passes the end of a lease to the log, the metrics and the history. */
+  #report(request: LeaseRequest, cause: LeaseEnd, endedAtMs: number): void {
+    const end = this.#classify(request, cause);
+    const lease = request.heldLease();
+    if (isLoss(end) && (request.isDisplaced || request.isLostToHolder))
+      this.#logLoss(request, request.isDisplaced ? 'displaced' : end);
+    const heldMs = endedAtMs - lease.grantedAtMs;
+    this.ctx.telemetry.leaseEnded(end, heldMs, Math.max(0, request.deadlines.clientMs - endedAtMs));
     reportGroupEnd(request, end, heldMs);
     if (end !== 'moved') this.ctx.recent.ended(request);
     const { owner } = request;
@@ -249,9 +272,10 @@ export class LeaseEnds {
 
   #notifyLost(request: LeaseRequest, reason: LostReason): void {
     request.owner.notify(request, { kind: 'lost', reason });
-    // Log no loss if the client has moved, because the lease may live on at its new server.
-    if (reason !== 'revoked' && request.hasMoved) return;
-    this.#logLoss(request, reason);
+    // A displacement is logged when it is counted: until then, it may turn out to be a release at another server.
+    if (reason === 'displaced') request.isDisplaced = true;
+    // Log no expiry if the client has moved, because the lease may live on at its new server.
+    else if (reason === 'revoked' || !request.hasMoved) this.#logLoss(request, reason);
   }
 
   #logLoss(request: LeaseRequest, reason: LostReason): void {

@@ -128,6 +128,8 @@ export class SessionState<Request extends SessionRequest<Request>, Resource> imp
   detachedAtMs: number | undefined;
   /** When another server last reported that the client has moved there. */
   movedAtMs = Number.NEGATIVE_INFINITY;
+  /** How many ended leases wait for such a report. The session stays for them, because the report names it. */
+  unreportedEnds = 0;
   /** Whether the client may bring requests that another server has counted: the session is new here, or has been away. */
   isArriving = true;
   /** When another server last acknowledged that the session's leases have left it. */

@@ -158,9 +158,42 @@ describe('core: a session that moves between servers', () => {
     move.holder.release(move.lease);
     await move.first.clock.advance(250);
     expect(move.waiter.answer('granted', move.waiting).tokens[0]).to.not.equal(move.token);
-    expect(move.first.telemetry.ends).to.deep.equal(['displaced']);
     expect(move.first.core.sizes()).to.include({ leases: 1, waiters: 0 });
+    await move.pass(TTL_MS);
+    expect(move.first.telemetry.ends).to.deep.equal(['moved']);
   });
+
+  for (const names of [['r'], ['r', 's']]) {
+    const lock = names.length > 1 ? 'a multi-resource lock' : 'a lock';
+    /** Breaks the holder's stream, lets a waiter at its server take the lock, and returns what that server reports. */
+    async function reportsAfter(free: (holder: ManualClient, there: CoreRig, entry: ResumeEntry) => void) {
+      const [here, there] = CoreRig.several(2) as [CoreRig, CoreRig];
+      const [holder, waiter] = [await here.client('holder'), await here.client('waiter')];
+      const terms = { ttlMs: TTL_MS, hash: hash('h1'), names };
+      const requestId = holder.acquire('r', terms);
+      await here.clock.settle();
+      waiter.acquire('r', { ttlMs: 6 * TTL_MS, waitMs: TTL_MS });
+      here.store.servers.messageMs = 1_000;
+      holder.cut();
+      free(holder, there, { stage: 'given_up', requestId, request: request('r', terms) });
+      await here.clock.advance(500);
+      expect(waiter.all('granted')).to.have.length(1);
+      await here.clock.advance(2 * TTL_MS);
+      expect(here.core.sizes()).to.include({ sessionsDetached: 0 });
+      const logged = here.telemetry.events.flatMap((event) => (event.kind === 'lease_lost' ? event.reason : []));
+      return { logged, lost: here.telemetry.ends.filter((end) => end !== 'moved').length };
+    }
+
+    it(`reports no loss of ${lock} that was released elsewhere, if the message about the move is late`, async () => {
+      const reports = await reportsAfter((holder, there, entry) => holder.moveTo(there, [entry]));
+      expect(reports).to.deep.equal({ logged: [], lost: 0 });
+    });
+
+    it(`reports the loss of ${lock} that the store has dropped while its holder was away`, async () => {
+      const reports = await reportsAfter((_holder, there) => there.store.forget('r'));
+      expect(reports).to.deep.equal({ logged: ['displaced'], lost: 1 });
+    });
+  }
 
   for (const use of [EXCLUSIVE, SHARED]) {
     it(`blocks nobody through its old stream once that server has extended a later ${use.mode} lock (L1)`, async () => {
