@@ -1,5 +1,5 @@
 // Reads the spellings of cron that cron-parser lacks, and finds those that other schedulers read differently.
-import { CronExpressionParser } from 'cron-parser';
+import { type CronExpression, CronExpressionParser } from 'cron-parser';
 
 const MACROS: ReadonlyMap<string, string> = new Map([
   ['@yearly', '0 0 1 1 *'],
@@ -15,6 +15,9 @@ const WEEKDAYS = ['SUN', 'MON', 'TUE', 'WED', 'THU', 'FRI', 'SAT'];
 const WEEKDAY_DIGIT = /(?<![/#\d])0?\d/g;
 /** A day from Monday to Saturday that starts a step without an end, as in `1/2`. */
 const OPEN_STEP = /(?<=^|,)(0?[1-6]|MON|TUE|WED|THU|FRI|SAT)(?=\/)/gi;
+/** A list without a `#`, such as `1-5,7`. */
+const LIST = /^[^,#]+(,[^,#]+)+$/;
+const UNITS = ['second', 'minute', 'hour', 'dayOfMonth', 'month', 'dayOfWeek'] as const;
 /** The positions of the day fields, from the end. */
 const [DAY, WEEKDAY] = [-3, -1];
 
@@ -23,11 +26,17 @@ export function splitFields(cron: string): readonly string[] {
   return (MACROS.get(cron.trim().toLowerCase()) ?? cron).trim().split(/\s+/);
 }
 
-/** Joins the fields for cron-parser, which refuses a list that has Sunday as both 0 and 7. Throws for bad weekdays. */
-export function joinFields(fields: readonly string[]): string {
-  const weekdays = fields.at(WEEKDAY) ?? '';
-  const mayRepeatSunday = weekdays.includes('7') && /^[^,#]+(,[^,#]+)+$/.test(weekdays);
-  return (mayRepeatSunday ? fields.with(WEEKDAY, listWeekdays(weekdays).join()) : fields).join(' ');
+/** Parses the fields. cron-parser refuses a list whose parts share a value, as in `0-6,6-9`, which is then spelled out. */
+export function parseFields(fields: Fields): CronExpression {
+  try {
+    return parse(fields);
+  } catch {
+    return parse(fields.map((field, at) => (LIST.test(field) ? listValues(field, at - fields.length).join() : field)));
+  }
+}
+
+function parse(fields: Fields): CronExpression {
+  return CronExpressionParser.parse(fields.join(' '), { tz: 'UTC' });
 }
 
 type Fields = readonly string[];
@@ -62,7 +71,7 @@ export function explainExpression(fields: Fields): string | undefined {
 function findQuartzWeekdays(written: Fields): Ambiguity | undefined {
   const [day, , weekdays = ''] = written.slice(DAY);
   if (day !== '?' || !weekdays.match(WEEKDAY_DIGIT)) return undefined;
-  const numbers = weekdays.includes('#') ? weekdays : listWeekdays(weekdays).join();
+  const numbers = weekdays.includes('#') ? weekdays : listValues(weekdays, WEEKDAY).join();
   return {
     reason: 'the weekday 1 is Monday here, but Sunday in Quartz and AWS',
     clarify: (fields) => fields.with(WEEKDAY, nameWeekdays(numbers, 0)),
@@ -113,17 +122,19 @@ export function explainZone(timeZone: string, zone: Intl.DateTimeFormat): string
   return `The zone ${timeZone} is an abbreviation${meaning}. Write the zone's full name, in the form Area/City.`;
 }
 
-/** Lists each value of a weekday field once, with Sunday as 0. */
-function listWeekdays(field: string): readonly (number | string)[] {
-  const parse = (item: string): readonly (number | string)[] =>
-    CronExpressionParser.parse(`0 0 1 1 ${item}`, { tz: 'UTC' }).fields.dayOfWeek.values;
-  return [...new Set([...new Set(field.split(','))].flatMap(parse).map((value) => (value === 7 ? 0 : value)))];
+/** Lists each value of a field once, with Sunday as 0. `position` counts from the end. */
+function listValues(field: string, position: number): readonly (number | string)[] {
+  const unit = UNITS.at(position) ?? 'second';
+  const valuesOf = (item: string): readonly (number | string)[] =>
+    parse(['0', '0', '0', '1', '1', '0'].with(position, item)).fields[unit].values;
+  const values = [...new Set(field.split(','))].flatMap(valuesOf);
+  return [...new Set(values.map((value) => (position === WEEKDAY && value === 7 ? 0 : value)))];
 }
 
 /** Whether the field includes Sunday only because a step without an end reaches 7. */
 function stepsOntoSunday(field: string): boolean {
   const untilSaturday = field.replace(OPEN_STEP, '$&-6');
-  return untilSaturday !== field && listWeekdays(field).length > listWeekdays(untilSaturday).length;
+  return untilSaturday !== field && listValues(field, WEEKDAY).length > listValues(untilSaturday, WEEKDAY).length;
 }
 
 function nameWeekdays(field: string, sunday: 0 | 1): string {

@@ -1,10 +1,10 @@
 import type { GetTicksRequest, GetTicksResponse } from '@holdfast/protocol';
-import { type CronExpression, CronExpressionParser } from 'cron-parser';
+import type { CronExpression } from 'cron-parser';
 import { checkName, MAX_LABEL_BYTES } from '../core/acquire/request-check.js';
 import { type Failure, printable } from '../core/failure.js';
 import type { Answer } from '../handlers/handler.js';
 import { type JobSchedule, MAX_JOBS } from '../idempotency/job-entry.js';
-import { explainExpression, explainZone, joinFields, splitFields } from './cron-dialects.js';
+import { explainExpression, explainZone, parseFields, splitFields } from './cron-dialects.js';
 import type { Ticks } from './job-state.js';
 
 const DAY_MS = 86_400_000;
@@ -45,7 +45,7 @@ export function listTicks(
     return invalid('cron', cron, 'without H, which picks a random time');
   const fromMs = Math.floor(Number(atMs) || nowMs);
   try {
-    const schedule = new CronSchedule(joinFields(fields), zone);
+    const schedule = new CronSchedule(cron, zone);
     let tickMs = schedule.findNearest(fromMs + 1, -1);
     const ticksMs = [BigInt(tickMs)];
     while (ticksMs.length < MIN_TICKS || (ticksMs.length < maxTicks && tickMs < fromMs + DAY_MS)) {
@@ -79,7 +79,7 @@ export function ticksOf({ cron, everyMs, timeZone }: JobSchedule): Ticks | undef
   }
   const zone = zoneNamed(timeZone);
   try {
-    const schedule = zone && new CronSchedule(joinFields(splitFields(cron)), zone);
+    const schedule = zone && new CronSchedule(cron, zone);
     return (
       schedule && {
         upTo: (ms) => schedule.findNearest(Math.floor(ms) + 1, -1),
@@ -127,7 +127,7 @@ class CronSchedule {
     cron: string,
     private readonly zone: Intl.DateTimeFormat,
   ) {
-    this.#expression = EXPRESSIONS.get(cron) ?? CronExpressionParser.parse(cron, { tz: 'UTC' });
+    this.#expression = EXPRESSIONS.get(cron) ?? parseFields(splitFields(cron));
     if (EXPRESSIONS.size > MAX_JOBS) EXPRESSIONS.clear();
     EXPRESSIONS.set(cron, this.#expression);
   }

@@ -141,6 +141,13 @@ describe("the server's ticks of a cron expression", () => {
     expectEqualTicks('0 3 13 * SUN,5-7', '0 3 13 * 0,5,6');
   });
 
+  it('are listed for a list whose parts share a value, in every field', () => {
+    expectEqualTicks('0 0-6,6-9 * * *', '0 0-9 * * *');
+    expectEqualTicks('*/10,*/15 3 * * *', '0,10,15,20,30,40,45,50 3 * * *');
+    expectEqualTicks('5,0-10/5 0 3 1-3,2,L,L JAN,1-2 *', '0,5,10 0 3 1,2,3,L 1,2 *');
+    expectEqualTicks('0 3 * * MON-WED,2,5L,FRIL', '0 3 * * 1-3,5L');
+  });
+
   it('come with a warning and a plain spelling of each meaning where schedulers disagree', () => {
     const spellings = {
       '0 3 * * ? *': ['0 3 * * * *', '0 3 * * *'],
@@ -182,6 +189,9 @@ describe("the server's ticks of a cron expression", () => {
     [{ cron: '@reboot' }, 'cron', /five or six fields/],
     [{ cron: '0 3 * * 7,' }, 'cron', /list/],
     [{ cron: '0 3 * * 7,8' }, 'cron', /expected range/],
+    [{ cron: '0 3,3,24 * * *' }, 'cron', /expected range 0-23/],
+    [{ cron: '0 3 * * MON#1,FRI#3' }, 'cron', /incompatible/],
+    [{ cron: '0 3 * * 7-3' }, 'cron', /Invalid range/],
     [{ cron: 'H 3 * * *' }, 'cron', /random/],
     [{ cron: '0 3 * * THU,H' }, 'cron', /random/],
     [{ cron: '0 24 * * *' }, 'cron', /expected range 0-23/],
