@@ -37,7 +37,7 @@ export function checkNames(value: unknown, maxBytes?: number): readonly string[]
   const names = [...value].map((name: unknown) => checkName('name', name, maxBytes));
   const seen = new Set<string>();
   for (const name of names) {
-    if (seen.has(name)) throw invalid('name', name, 'in the list once; it is there twice');
+    if (seen.has(name)) throw invalid('name', name, 'in the list only once');
     seen.add(name);
   }
   return names;

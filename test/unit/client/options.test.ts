@@ -70,7 +70,7 @@ describe('options', () => {
       [7, 'name is 7; it must be a string of 1 to 256 bytes'],
       [['a', 7], 'name is 7; it must be a string of 1 to 256 bytes'],
       [Object.assign(['a'], { 2: 'b' }), 'name is undefined; it must be a string of 1 to 256 bytes'],
-      [['a', 'b', 'a'], 'name is "a"; it must be in the list once; it is there twice'],
+      [['a', 'b', 'a'], 'name is "a"; it must be in the list only once'],
       [new Set(['a']), "name is Set(1) { 'a' }; it must be a string, or an array of them"],
       [[], 'name is []; it must be a name, or a list of at least one'],
     ] as const) {
