@@ -24,7 +24,7 @@ import {
   type TickOutcome,
 } from './schedule-options.js';
 import { Tick } from './tick.js';
-import { tickKey } from './tick-key.js';
+import { EXTRA_RUN, tickKey } from './tick-key.js';
 
 const NO_OUTCOME = 'was begun, but recorded no outcome';
 const RETRY_MS = 500;
@@ -40,6 +40,8 @@ const REFUSAL_MS = 30_000;
 export interface RunTickOptions extends JobOptions, Pick<TickOptions, 'signal'> {
   /** Set by `holdfast tick`, whose scheduler should learn of a refused token at once. */
   readonly failsOnRefusedToken?: boolean;
+  /** Set by `holdfast tick --at now`. */
+  readonly isExtraRun?: boolean;
 }
 
 /** Thrown by `holdfast tick` if its command could not start. The tick gets no outcome, and stays owed. @internal */
@@ -69,6 +71,8 @@ export class OwedTick<T> {
   readonly #withdrawn = new Map<string, IntentAttempt>();
   /** Whether the current attempt has created the record. */
   #mayDelete = false;
+  /** That of the record, if there is one, because a takeover must repeat it. */
+  #fingerprint = '';
   #hasAskedForTickLock = false;
   /** The last failure that the call has waited out. */
   #obstacle: HoldfastError | undefined;
@@ -193,6 +197,7 @@ export class OwedTick<T> {
   async #try(isOver: boolean): Promise<TickOutcome<T> | undefined> {
     const { intent, keepMs } = await this.host.records().read(this.#key);
     checkRetention(this.options, keepMs);
+    this.#fingerprint = intent?.fingerprint ?? (this.options.isExtraRun ? EXTRA_RUN : '');
     if (intent?.finishedAt !== undefined) return this.#skip('claimed');
     const running = this.host.jobs.running.get(this.name);
     if (intent?.state === 'unknown' && (isOver || (running && !this.#mayRetry())))
@@ -270,7 +275,9 @@ export class OwedTick<T> {
   }
 
   #begin(id: IntentAttempt, takeOver: boolean): Promise<IntentRecord> {
-    return this.host.records().begin(id, { fingerprint: '', clientName: this.host.clientName, takeOver });
+    return this.host
+      .records()
+      .begin(id, { fingerprint: this.#fingerprint, clientName: this.host.clientName, takeOver });
   }
 
   #withdraw(id: IntentAttempt): Promise<boolean> {

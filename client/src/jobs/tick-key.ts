@@ -3,6 +3,8 @@
 export const TICK_KEY_PREFIX = 'holdfast-job/';
 /** Keys count down from this time, so that a listing begins with a job's newest tick. */
 export const LAST_TICK_MS = 9_999_999_999_999;
+/** The fingerprint in the record of an extra run, which is no tick of a schedule. Other runs have none. */
+export const EXTRA_RUN = 'extra run';
 const DIGITS = String(LAST_TICK_MS).length;
 const TICK_KEY = /^holdfast-job\/([^@]+)@(\d{13})$/;
 

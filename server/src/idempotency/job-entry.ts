@@ -5,6 +5,8 @@ export const JOB_KEY_PREFIX = 'holdfast-job/';
 /** The keys of ticks count down from this time, so that a listing begins with a job's newest tick. */
 export const LAST_TICK_MS = 9_999_999_999_999;
 const TICK_KEY = /^(holdfast-job\/[^@]+@)(\d{13})$/;
+/** The fingerprint in the record of an extra run, which is no tick of a schedule. Other runs have none. */
+export const EXTRA_RUN = 'extra run';
 
 export const MAX_JOBS = 5_000;
 /** Does not apply without authentication, where all callers have the empty identity. */

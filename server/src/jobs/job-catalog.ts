@@ -6,6 +6,7 @@ import { wasRunning } from '../handlers/intents/intent-listing.js';
 import type { Intent, IntentId } from '../idempotency/intent.js';
 import { type IntentQuery, type IntentStore, IntentsUnavailableError } from '../idempotency/intent-store.js';
 import {
+  EXTRA_RUN,
   isRetirement,
   JOB_KEY_PREFIX,
   type JobDeclaration,
@@ -19,16 +20,18 @@ import {
 } from '../idempotency/job-entry.js';
 import { compareIds, type KeyRange, listWithin } from '../idempotency/key-ranges.js';
 import {
-  isMissed,
   type JobRuns,
   type JobTimes,
   type JobVerdict,
   judgeJob,
+  judgeUnrecorded,
   listMissed,
   type MissedTicks,
   ON_TIME_MS,
   type Run,
   repeatsPeriod,
+  type TickRecord,
+  type Unrecorded,
 } from './job-state.js';
 
 const DAY_MS = 86_400_000;
@@ -41,7 +44,7 @@ const MAX_WAIT_MS = 30_000;
 /** A scan reads this many jobs with one call of the store, and judges a slice of them in one turn of the event loop. */
 const SCAN_PAGE = 200;
 const SLICE = 10;
-/** How many of a job's records the search for missed ticks reads. */
+/** How many of a job's records a search reads. */
 const MAX_RECORDS = 500;
 const ALL: IntentQuery = { namespace: '', keyPrefix: JOB_KEY_PREFIX, unfinished: false, after: undefined, limit: 50 };
 
@@ -123,16 +126,17 @@ export class JobCatalog {
   /** Returns `undefined` if the job has no schedule. */
   missedTicks(job: JobReport): Promise<MissedTicks | undefined> {
     return this.#inTurn(async () => {
-      const recordedMs = (await this.#records(job, job.nowMs, MAX_RECORDS)).map(({ atMs }) => atMs);
-      return listMissed(job, recordedMs, recordedMs[MAX_RECORDS - 1]);
+      const records = await this.#records(job, job.nowMs, MAX_RECORDS);
+      return listMissed(job, records, records[MAX_RECORDS - 1]?.atMs);
     });
   }
 
-  /** Whether a time that has no record is a missed tick of a job. */
-  isMissed(id: IntentId, atMs: number): Promise<boolean> {
+  /** Tells whether a time that has no record is a missed tick of a job. */
+  judgeUnrecorded(id: IntentId, atMs: number): Promise<Unrecorded> {
     return this.#inTurn(async () => {
       const times = await this.#times(await this.#entry(id), await this.store.jobs.now());
-      return isMissed(times, atMs, (await this.#records(id, times.nowMs))[0]?.atMs);
+      const [latest] = await this.#records(id, times.nowMs);
+      return judgeUnrecorded(times, atMs, latest?.atMs, await this.#records(id, atMs, MAX_RECORDS));
     });
   }
 
@@ -142,13 +146,18 @@ export class JobCatalog {
     return before?.intent.end?.outcome.kind === 'done';
   }
 
-  /** Refuses to begin a late tick whose work an earlier schedule has done. The tick waits, so this takes no turn. */
-  async checkTick({ key, namespace }: IntentId): Promise<Failure | undefined> {
+  /**
+   * Refuses to begin a late tick whose work an earlier schedule has done. An extra run belongs to no schedule, so it
+   * is neither refused nor a reason to refuse. The tick waits, so this takes no turn.
+   */
+  async checkTick({ key, namespace }: IntentId, fingerprint: string): Promise<Failure | undefined> {
     const tick = parseTickKey(key);
     const nowMs = this.clock.wallMs();
-    if (tick === undefined || nowMs - tick.atMs <= ON_TIME_MS) return undefined;
+    if (tick === undefined || fingerprint === EXTRA_RUN || nowMs - tick.atMs <= ON_TIME_MS) return undefined;
     const id = { namespace, key: tick.job };
-    const [run] = await this.#records(id, nowMs + ON_TIME_MS);
+    const isTick = ({ intent }: TickRecord): boolean => intent.fingerprint !== EXTRA_RUN;
+    const newest = await this.#records(id, nowMs + ON_TIME_MS);
+    const run = (newest.every(isTick) ? newest : await this.#records(id, nowMs + ON_TIME_MS, MAX_RECORDS)).find(isTick);
     const entry = run && (await this.#entry(id));
     const ticks = await ticksOf(entry);
     if (!(run && entry && ticks && repeatsPeriod(entry, ticks, tick.atMs, run.atMs))) return undefined;
@@ -213,7 +222,8 @@ export class JobCatalog {
     const tick = intent && parseTickKey(intent.key);
     if (intent === undefined || tick === undefined) return [];
     const isRunning = await wasRunning(intent, this.leases, this.store);
-    return [{ intent, atMs: tick.atMs, isRunning }, ...(isRunning ? await this.#runsOf(older) : [])];
+    const grantedAtMs = isRunning ? await this.leases.grantedAtMs(intent) : undefined;
+    return [{ intent, atMs: tick.atMs, isRunning, grantedAtMs }, ...(isRunning ? await this.#runsOf(older) : [])];
   }
 
   async #times(entry: JobEntry | undefined, nowMs: number): Promise<JobTimes> {
@@ -225,12 +235,8 @@ export class JobCatalog {
   }
 
   /** Reads the newest records of a job, or the newest of those whose ticks are not after a time. */
-  async #records(
-    { key: keyPrefix, namespace }: IntentId,
-    upToMs?: number,
-    count = 1,
-  ): Promise<readonly Omit<Run, 'isRunning'>[]> {
-    const found: Omit<Run, 'isRunning'>[] = [];
+  async #records({ key: keyPrefix, namespace }: IntentId, upToMs?: number, count = 1): Promise<readonly TickRecord[]> {
+    const found: TickRecord[] = [];
     let after: IntentId | undefined = {
       namespace,
       key: upToMs === undefined ? keyPrefix : tickKey(keyPrefix, Math.floor(upToMs) + 1),

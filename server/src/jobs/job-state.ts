@@ -7,11 +7,15 @@ const HUNG_MS = 60 * 60_000;
 /** A tick that begins within this of its time is neither early nor late. */
 export const ON_TIME_MS = 60_000;
 const MAX_MISSED = 100;
+/** The default of `--intents-keep`. Records that are older may have expired before the period was raised. */
+export const DEFAULT_KEEP_MS = 7 * 86_400_000;
 
 /** Worst first. */
 export const JOB_PROBLEMS = ['hung', 'overdue', 'failed', 'early'] as const;
 export type JobProblem = (typeof JOB_PROBLEMS)[number];
 export type JobState = JobProblem | 'ok' | 'unwatched' | 'retired';
+/** `mayHaveExpired`: a tick within the retention period, whose record a shorter, earlier period may have ended. */
+export type Unrecorded = 'missed' | 'mayHaveExpired' | 'notExpected';
 
 /** The ticks of a schedule. */
 export interface Ticks {
@@ -21,11 +25,15 @@ export interface Ticks {
   upTo(ms: number): number;
 }
 
-/** The record of a tick. */
-export interface Run {
+export interface TickRecord {
   readonly intent: Intent;
   readonly atMs: number;
+}
+
+export interface Run extends TickRecord {
   readonly isRunning: boolean;
+  /** When a run that is in progress got its lease, if the store tells. */
+  readonly grantedAtMs: number | undefined;
 }
 
 /** A job's entry, and the store's clock and retention period. */
@@ -77,10 +85,7 @@ export function judgeJob(times: JobTimes, { latest, newest, previous }: JobRuns)
       ? Math.max(begunAtMs, (ticks?.after(atMs) ?? 0) - ON_TIME_MS) > nowMs - keepMs
       : end.outcome.kind === 'failed';
   const failed = counts(ended) && !ended.isRunning && hasFailed(ended) ? ended : undefined;
-  const ranMs = latest !== undefined && latest.atMs <= nowMs ? latest.atMs : 0;
-  // No later tick has run while a run holds its lease, so the retention period then hides none.
-  const nextTickMs = ticks?.after(Math.max(ranMs, expectedAfter(isRunning ? { ...times, keepMs: Infinity } : times)));
-  const isLate = nextTickMs !== undefined && nowMs - nextTickMs >= (isRunning ? HUNG_MS : OVERDUE_MS);
+  const { isLate, nextTickMs } = findNextTick(times, latest);
   const applies = { hung: isLate && isRunning, overdue: isLate && !isRunning, failed, early };
   const problems = JOB_PROBLEMS.filter((problem) => applies[problem]);
   const isRetired = retiredMs !== undefined && !counts(latest) && !counts(newest);
@@ -88,9 +93,37 @@ export function judgeJob(times: JobTimes, { latest, newest, previous }: JobRuns)
   return { state, problems, nextTickMs, early, failed };
 }
 
-/** Returns the time after which every tick should have a record. An older tick may have run, and its record expired. */
-function expectedAfter({ entry, keepMs, nowMs }: JobTimes): number {
-  return Math.max(Math.min(nowMs, nowMs - keepMs + ON_TIME_MS), entry?.sinceMs ?? 0, entry?.firstDeclaredAtMs ?? 0);
+/** Returns the first tick that is still expected, and whether it makes the job overdue or hung. */
+function findNextTick(times: JobTimes, latest: Run | undefined): { nextTickMs: number | undefined; isLate: boolean } {
+  const { nowMs, ticks } = times;
+  if (ticks === undefined) return { nextTickMs: undefined, isLate: false };
+  const ranMs = latest !== undefined && latest.atMs <= nowMs ? latest.atMs : 0;
+  if (!latest?.isRunning) {
+    const nextTickMs = ticks.after(Math.max(ranMs, expectedAfter(times, firstEnd(latest ? [latest] : []))));
+    return { nextTickMs, isLate: nowMs - nextTickMs >= OVERDUE_MS };
+  }
+  // No later tick has run while a run holds its lease, so the retention period then hides none.
+  const nextTickMs = ticks.after(Math.max(ranMs, declaredAfter(times)));
+  // A rerun can begin long after the next tick was due, and has blocked nothing until then.
+  const blocksFromMs = Math.max(nextTickMs, latest.intent.begunAtMs, latest.grantedAtMs ?? 0);
+  return { nextTickMs, isLate: nowMs - blocksFromMs >= HUNG_MS };
+}
+
+function declaredAfter({ entry }: JobTimes): number {
+  return Math.max(entry?.sinceMs ?? 0, entry?.firstDeclaredAtMs ?? 0);
+}
+
+/**
+ * Returns the time after which every tick should have a record. An older tick may have run, and its record expired.
+ * Records expire in the order of their ends, so one that ended at `keptMs` shows that no later one has.
+ */
+function expectedAfter(times: JobTimes, keptMs: number): number {
+  const expiredAt = (keepMs: number): number => Math.min(times.nowMs, times.nowMs - keepMs + ON_TIME_MS);
+  return Math.max(declaredAfter(times), expiredAt(times.keepMs), Math.min(expiredAt(DEFAULT_KEEP_MS), keptMs));
+}
+
+function firstEnd(records: readonly TickRecord[]): number {
+  return Math.min(...records.map(({ intent }) => intent.end?.atMs ?? Infinity));
 }
 
 /** Returns the time up to which a tick without a record is missed. `ranMs` is the newest recorded tick that is due. */
@@ -98,18 +131,26 @@ function missedUpTo({ nowMs }: JobTimes, ranMs = 0): number {
   return Math.max(nowMs - OVERDUE_MS, ranMs);
 }
 
-/** Whether a time that has no record is a missed tick. */
-export function isMissed(times: JobTimes, atMs: number, ranMs: number | undefined): boolean {
-  return times.ticks?.upTo(atMs) === atMs && atMs > expectedAfter(times) && atMs <= missedUpTo(times, ranMs);
+/** Judges a time that has no record. `older` are the records before it. */
+export function judgeUnrecorded(
+  times: JobTimes,
+  atMs: number,
+  ranMs: number | undefined,
+  older: readonly TickRecord[],
+): Unrecorded {
+  if (times.ticks?.upTo(atMs) !== atMs || atMs > missedUpTo(times, ranMs)) return 'notExpected';
+  if (atMs > expectedAfter(times, firstEnd(older))) return 'missed';
+  return atMs > expectedAfter(times, 0) ? 'mayHaveExpired' : 'notExpected';
 }
 
-/** `recordedMs` are the newest recorded ticks that are due, newest first. `readToMs`: older records were not read. */
-export function listMissed(times: JobTimes, recordedMs: readonly number[], readToMs = 0): MissedTicks | undefined {
+/** `records` are those of the newest ticks that are due, newest first. `readToMs`: older records were not read. */
+export function listMissed(times: JobTimes, records: readonly TickRecord[], readToMs = 0): MissedTicks | undefined {
   const { ticks } = times;
   if (ticks === undefined) return undefined;
-  const [recorded, firstMs] = [new Set(recordedMs), expectedAfter(times)];
+  const recorded = new Set(records.map(({ atMs }) => atMs));
+  const firstMs = expectedAfter(times, readToMs > 0 ? 0 : firstEnd(records));
   const ticksMs: number[] = [];
-  let atMs = ticks.upTo(missedUpTo(times, recordedMs[0]));
+  let atMs = ticks.upTo(missedUpTo(times, records[0]?.atMs));
   for (; atMs > firstMs && atMs >= readToMs && ticksMs.length < MAX_MISSED; atMs = ticks.upTo(atMs - 1))
     if (!recorded.has(atMs)) ticksMs.push(atMs);
   return { ticksMs, sinceMs: Math.max(atMs, firstMs), hasMore: atMs > firstMs };

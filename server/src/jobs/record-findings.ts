@@ -78,7 +78,9 @@ async function* unknownOutcomes(parts: Parts): AsyncGenerator<readonly Symptom[]
         subject: `key ${key}`,
         cause: 'unknown_outcome',
         finding: `unknown outcome in namespace ${JSON.stringify(namespace)}, so retries can be refused`,
-        remedy: 'check the work, and settle the key: see HoldfastOutcomeUnknown in docs/operations/runbook.md',
+        remedy:
+          'check the work, and settle the key: see HoldfastOutcomeUnknown in docs/operations/runbook.md; ' +
+          'if the work was declined for certain, the application should throw FinalError',
       }));
     if (next === undefined) return;
     query = { ...query, after: next };

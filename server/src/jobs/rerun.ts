@@ -29,10 +29,13 @@ export async function beginRerun(
   const found = await jobs.store.find(attempt);
   // `begin` could find that this record has just expired, and would then let the tick run again.
   if (found?.end?.outcome.kind === 'done') return { response: { intent: wireIntent(found, WireState.STATE_DONE) } };
-  if (found === undefined && !(await jobs.isMissed({ namespace, key: tick.job }, tick.atMs))) {
+  const unrecorded = found === undefined && (await jobs.judgeUnrecorded({ namespace, key: tick.job }, tick.atMs));
+  if (unrecorded === 'notExpected' || (unrecorded === 'mayHaveExpired' && !takeOver)) {
+    const fact = `${jobName(tick.job)} has no record of ${new Date(tick.atMs).toISOString()}`;
     const message =
-      `no such tick: ${jobName(tick.job)} has no record of ${new Date(tick.atMs).toISOString()}, and has not missed ` +
-      'a tick at that time; holdfast jobs NAME lists the ticks that can be rerun';
+      unrecorded === 'notExpected'
+        ? `no such tick: ${fact}, and has not missed a tick at that time; holdfast jobs NAME lists the ticks that can be rerun`
+        : `outcome unknown: ${fact}, but it may have expired; if the work was not done, rerun it with --if-unknown retry`;
     return { failure: { reason: 'ORDER_REFUSED', message } };
   }
   // The lease is checked after the read, so that a delayed call cannot reopen the record of a later rerun.
@@ -40,7 +43,7 @@ export async function beginRerun(
   if (lost !== undefined) return { failure: lost };
   if (found?.end !== undefined && found.leaseId !== attempt.leaseId)
     await jobs.store.reopen(attempt, clientName, found.leaseId);
-  const begun = await jobs.store.begin(attempt, { fingerprint: '', clientName, takeOver });
-  count(begun.state, begun.intent);
+  const begun = await jobs.store.begin(attempt, { fingerprint: found?.fingerprint ?? '', clientName, takeOver });
+  count(begun.state, attempt);
   return { response: { intent: begunIntent(begun) } };
 }

@@ -249,7 +249,7 @@ function observeIntents(
   gauge: JobGauge | undefined,
 ): { readonly record: (event: IntentEvent, attempt?: IntentAttempt) => void; readonly readings: MetricSource } {
   const events = new IntentMetrics();
-  const blocked = typeof intents === 'string' ? undefined : new BlockedKeys(intents, clock);
+  const blocked = typeof intents === 'string' ? undefined : new BlockedKeys(intents, leases, clock);
   const jobs =
     typeof intents === 'string'
       ? undefined
@@ -259,7 +259,7 @@ function observeIntents(
       events.counted(event);
       if (attempt === undefined) return;
       jobs?.record(event, attempt);
-      // `unknown`: an earlier attempt never reported its outcome, which blocks the idempotency key.
+      // `unknown`: this attempt has found an earlier one that never reported its outcome.
       if (event === 'unknown') blocked?.add(attempt);
     },
     readings: () => [events, blocked, jobs].flatMap((source) => source?.readings() ?? []),

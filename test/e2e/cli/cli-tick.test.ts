@@ -221,9 +221,14 @@ describe('holdfast tick', () => {
     writeFileSync(tokens, `biller sha256:${hash('sha256', token)}\n`);
     writeFileSync(permissions, 'biller acquire default/denied\n');
     const secured = await startServer({ args: ['--tokens', tokens, '--permissions', permissions] });
-    const denied = await tick('denied', ECHO, ['--access-token', token], secured.address).finally(() => secured.stop());
-    expect(denied).to.include({ code: 77, stdout: '' });
-    expect(denied.stderr).to.include('<identity> schedule default/denied');
+    const notOwed = ['--since', new Date().toISOString()];
+    const ticks = [[], notOwed].map((flags) =>
+      tick('denied', ECHO, ['--access-token', token, ...flags], secured.address),
+    );
+    for (const denied of await Promise.all(ticks).finally(() => secured.stop())) {
+      expect(denied).to.include({ code: 77, stdout: '' });
+      expect(denied.stderr.match(/<identity> schedule default\/denied/g), denied.stderr).to.have.length(1);
+    }
   });
 
   it('is the remedy for a --hold-at-least that is too long', async () => {

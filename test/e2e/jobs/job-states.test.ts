@@ -260,3 +260,67 @@ describe('the states of jobs on the embedded store', () => {
     }
   });
 });
+
+for (const store of ['embedded', 'postgres'] as const) {
+  describe(`an extra run by hand on the store ${store}`, () => {
+    let deployment: Deployment;
+    const OWED = ['--within', '6h', '--since', '2026-01-01'];
+    const tick = (name: string, ...args: readonly string[]): Promise<CommandRun> =>
+      holdfast(deployment.server(), 'tick', name, ...args);
+    /** Returns the exit code of a daily job whose tick was two hours ago. */
+    async function runLateTick(name: string): Promise<number | null> {
+      const at = new Date(Date.now() - 2 * HOUR);
+      const schedule = ['--cron', `${at.getUTCMinutes()} ${at.getUTCHours()} * * *`, '--time-zone', 'UTC'];
+      await post(deployment.server(), 'DeclareJob', { name, cron: schedule[1], timeZone: 'UTC' });
+      return (await tick(name, ...schedule, ...OWED, '--', 'true')).code;
+    }
+    const timeOfRun = async (name: string): Promise<string> =>
+      JSON.parse((await holdfast(deployment.server(), 'jobs', name, '--json')).stdout)[0].at;
+    async function switchTo(program?: string): Promise<void> {
+      await deployment.server().kill('SIGTERM');
+      await deployment.restart(1, program === undefined ? {} : { program });
+    }
+    beforeEach(async () => {
+      deployment = await new Deployment({ store, servers: 1, args: HTTP }).start();
+    });
+    afterEach(() => deployment.stop());
+
+    it('lets a late tick run, unlike a run for a given time', async () => {
+      await tick('extra', '--at', 'now', ...OWED, '--', 'true');
+      await tick('timed', '--at', new Date().toISOString(), ...OWED, '--', 'true');
+      expect([await runLateTick('extra'), await runLateTick('timed')]).to.deep.equal([0, 78]);
+    });
+
+    it('can be retried by its time after an unknown outcome, which reuses no key', async () => {
+      await tick('killed', '--at', 'now', ...OWED, '--', 'sh', '-c', 'kill -9 $$');
+      const retry = await tick(
+        'killed',
+        '--at',
+        await timeOfRun('killed'),
+        ...OWED,
+        '--if-unknown',
+        'retry',
+        '--',
+        'true',
+      );
+      expect(retry.code, retry.stderr).to.equal(0);
+      expect((await holdfast(deployment.server(), 'doctor')).stdout).to.not.include('fingerprint');
+    });
+
+    it('stays one through a rerun at the previous release, an export and an import', async () => {
+      await tick('kept', '--at', 'now', ...OWED, '--', 'false');
+      await switchTo(PREVIOUS_RELEASE.program);
+      expect(await statesAt(deployment.server(), 'kept')).to.deep.equal(['kept failed failed']);
+      expect((await tick('kept', '--rerun', await timeOfRun('kept'), '--', 'true')).code).to.equal(0);
+      const { stdout } = await holdfast(deployment.server(), 'intents', 'export');
+      await switchTo();
+      const folder = new SnippetFolder();
+      deployment.own({ stop: () => folder.remove() });
+      const file = join(folder.path, 'records');
+      writeFileSync(file, stdout.replaceAll('holdfast-job/kept@', 'holdfast-job/imported@'));
+      expect((await holdfast(deployment.server(), 'intents', 'import', file)).code).to.equal(0);
+      expect(await statesAt(deployment.server(), 'imported')).to.deep.equal(['imported unwatched done']);
+      expect([await runLateTick('kept'), await runLateTick('imported')]).to.deep.equal([0, 0]);
+    });
+  });
+}

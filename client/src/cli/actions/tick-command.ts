@@ -1,5 +1,6 @@
 import { type Client, HoldfastError, type Lease, OutcomeUnknownError } from '../../index.js';
 import { NotStartedError, type RunTickOptions } from '../../jobs/owed-tick.js';
+import { withPermissionLine } from '../../jobs/permission-lines.js';
 import type { CatchUp } from '../../jobs/schedule-options.js';
 import { tickKey } from '../../jobs/tick-key.js';
 import type { TickSpan } from '../../jobs/tick-times.js';
@@ -20,7 +21,9 @@ import type { SignalTrap } from '../run/signal-trap.js';
 import { runForTick } from './tick-process.js';
 
 /** When the ticks of a job are due. */
-export type TickTimes = Readonly<{ cron: string; timeZone: string } | { everyMs: number } | { atMs: number }>;
+export type TickTimes = Readonly<
+  { cron: string; timeZone: string } | { everyMs: number } | { atMs: number; isExtraRun: boolean }
+>;
 
 interface TickCommandOptions extends ServerOptions, ChildOptions, LeaseOptions {
   readonly name: string;
@@ -106,7 +109,16 @@ class TickCall {
       this.#log('late_start', atMs, `was due ${roughDuration(startMs - atMs)} before this start; ${REMEDY}`);
     }
     const { signal } = this.interruption.abort;
-    const terms: RunTickOptions = { catchUp, maxHoldMs, toleranceMs, ttlMs, signal, failsOnRefusedToken: true };
+    const isExtraRun = 'atMs' in times && times.isExtraRun;
+    const terms: RunTickOptions = {
+      catchUp,
+      maxHoldMs,
+      toleranceMs,
+      ttlMs,
+      signal,
+      isExtraRun,
+      failsOnRefusedToken: true,
+    };
     const [tick] = await Promise.allSettled([
       this.client.runTick(name, atMs, nextMs, terms, (lease) => this.#work(lease, atMs)),
     ]);
@@ -197,7 +209,11 @@ class TickCall {
 
   async #readRecord(atMs: number, wait: OutageWait): Promise<ServerIntent | undefined> {
     const { name, namespace = 'default' } = this.options;
-    return (await this.client.serverRecords?.lookUp({ namespace, key: tickKey(name, atMs) }, wait))?.intent;
+    try {
+      return (await this.client.serverRecords?.lookUp({ namespace, key: tickKey(name, atMs) }, wait))?.intent;
+    } catch (error) {
+      throw withPermissionLine(error, namespace, name);
+    }
   }
 
   /** Explains a tick that this process did not run, and returns the exit code. */

@@ -126,7 +126,7 @@ export interface BeginRequest {
     | undefined;
   /**
    * Identifies the operation's parameters in at most 2 KiB; may be empty. Clients refuse to reuse a key with a
-   * different fingerprint.
+   * different fingerprint. For the key of a job's tick, `extra run` marks a run by hand, which belongs to no schedule.
    */
   fingerprint: string;
   /** The caller's display name; at most 256 bytes. */

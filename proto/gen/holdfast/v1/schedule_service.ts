@@ -142,7 +142,7 @@ export enum Job_State {
   STATE_UNWATCHED = 2,
   /** STATE_OVERDUE - The next tick is five minutes past, and no run is in progress. */
   STATE_OVERDUE = 3,
-  /** STATE_HUNG - The next tick is an hour past, and the latest run still holds its lease. */
+  /** STATE_HUNG - The latest run still holds its lease, an hour after both its start and the next tick. */
   STATE_HUNG = 4,
   /** STATE_EARLY - The newest tick began over a minute before its time: that client's clock is ahead of the store's. */
   STATE_EARLY = 5,
@@ -175,7 +175,7 @@ export interface BeginRerunRequest {
     | undefined;
   /** The caller's display name; at most 256 bytes. */
   clientName: string;
-  /** Whether to take over from an earlier, unfinished attempt. */
+  /** Whether to take over from an earlier, unfinished attempt, or to run a tick whose record may have expired. */
   takeOver: boolean;
 }
 
@@ -1266,8 +1266,9 @@ export const ScheduleServiceService = {
   },
   /**
    * Like `IdempotencyService.Begin`, for a past tick that is to run again. Replaces a failed record with the attempt's.
-   * Without a record, fails with FAILED_PRECONDITION (ORDER_REFUSED) unless the tick was missed. The caller should also
-   * hold the job's lock, and ends the attempt with `Complete` or `Fail`.
+   * Without a record, fails with FAILED_PRECONDITION (ORDER_REFUSED) unless the tick was missed, or its record may
+   * have expired and `take_over` is set. The caller should also hold the job's lock, and ends the attempt with
+   * `Complete` or `Fail`.
    */
   beginRerun: {
     path: "/holdfast.v1.ScheduleService/BeginRerun" as const,
@@ -1303,8 +1304,9 @@ export interface ScheduleServiceServer extends UntypedServiceImplementation {
   retireJob: handleUnaryCall<RetireJobRequest, RetireJobResponse>;
   /**
    * Like `IdempotencyService.Begin`, for a past tick that is to run again. Replaces a failed record with the attempt's.
-   * Without a record, fails with FAILED_PRECONDITION (ORDER_REFUSED) unless the tick was missed. The caller should also
-   * hold the job's lock, and ends the attempt with `Complete` or `Fail`.
+   * Without a record, fails with FAILED_PRECONDITION (ORDER_REFUSED) unless the tick was missed, or its record may
+   * have expired and `take_over` is set. The caller should also hold the job's lock, and ends the attempt with
+   * `Complete` or `Fail`.
    */
   beginRerun: handleUnaryCall<BeginRerunRequest, BeginRerunResponse>;
 }
@@ -1388,8 +1390,9 @@ export interface ScheduleServiceClient extends Client {
   ): ClientUnaryCall;
   /**
    * Like `IdempotencyService.Begin`, for a past tick that is to run again. Replaces a failed record with the attempt's.
-   * Without a record, fails with FAILED_PRECONDITION (ORDER_REFUSED) unless the tick was missed. The caller should also
-   * hold the job's lock, and ends the attempt with `Complete` or `Fail`.
+   * Without a record, fails with FAILED_PRECONDITION (ORDER_REFUSED) unless the tick was missed, or its record may
+   * have expired and `take_over` is set. The caller should also hold the job's lock, and ends the attempt with
+   * `Complete` or `Fail`.
    */
   beginRerun(
     request: BeginRerunRequest,

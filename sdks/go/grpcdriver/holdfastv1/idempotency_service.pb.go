@@ -534,7 +534,7 @@ type BeginRequest struct {
 	// The attempt.
 	Attempt *IntentAttempt `protobuf:"bytes,1,opt,name=attempt,proto3" json:"attempt,omitempty"`
 	// Identifies the operation's parameters in at most 2 KiB; may be empty. Clients refuse to reuse a key with a
-	// different fingerprint.
+	// different fingerprint. For the key of a job's tick, `extra run` marks a run by hand, which belongs to no schedule.
 	Fingerprint string `protobuf:"bytes,2,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"`
 	// The caller's display name; at most 256 bytes.
 	ClientName string `protobuf:"bytes,3,opt,name=client_name,json=clientName,proto3" json:"client_name,omitempty"`

@@ -33,7 +33,7 @@ const (
 	Job_STATE_UNWATCHED Job_State = 2
 	// The next tick is five minutes past, and no run is in progress.
 	Job_STATE_OVERDUE Job_State = 3
-	// The next tick is an hour past, and the latest run still holds its lease.
+	// The latest run still holds its lease, an hour after both its start and the next tick.
 	Job_STATE_HUNG Job_State = 4
 	// The newest tick began over a minute before its time: that client's clock is ahead of the store's.
 	Job_STATE_EARLY Job_State = 5
@@ -753,7 +753,7 @@ type BeginRerunRequest struct {
 	Attempt *IntentAttempt `protobuf:"bytes,1,opt,name=attempt,proto3" json:"attempt,omitempty"`
 	// The caller's display name; at most 256 bytes.
 	ClientName string `protobuf:"bytes,2,opt,name=client_name,json=clientName,proto3" json:"client_name,omitempty"`
-	// Whether to take over from an earlier, unfinished attempt.
+	// Whether to take over from an earlier, unfinished attempt, or to run a tick whose record may have expired.
 	TakeOver      bool `protobuf:"varint,3,opt,name=take_over,json=takeOver,proto3" json:"take_over,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -45,8 +45,9 @@ type ScheduleServiceClient interface {
 	// records, and stops no tick. Needs the admin permission on the job's records.
 	RetireJob(ctx context.Context, in *RetireJobRequest, opts ...grpc.CallOption) (*RetireJobResponse, error)
 	// Like `IdempotencyService.Begin`, for a past tick that is to run again. Replaces a failed record with the attempt's.
-	// Without a record, fails with FAILED_PRECONDITION (ORDER_REFUSED) unless the tick was missed. The caller should also
-	// hold the job's lock, and ends the attempt with `Complete` or `Fail`.
+	// Without a record, fails with FAILED_PRECONDITION (ORDER_REFUSED) unless the tick was missed, or its record may
+	// have expired and `take_over` is set. The caller should also hold the job's lock, and ends the attempt with
+	// `Complete` or `Fail`.
 	BeginRerun(ctx context.Context, in *BeginRerunRequest, opts ...grpc.CallOption) (*BeginRerunResponse, error)
 }
 
@@ -127,8 +128,9 @@ type ScheduleServiceServer interface {
 	// records, and stops no tick. Needs the admin permission on the job's records.
 	RetireJob(context.Context, *RetireJobRequest) (*RetireJobResponse, error)
 	// Like `IdempotencyService.Begin`, for a past tick that is to run again. Replaces a failed record with the attempt's.
-	// Without a record, fails with FAILED_PRECONDITION (ORDER_REFUSED) unless the tick was missed. The caller should also
-	// hold the job's lock, and ends the attempt with `Complete` or `Fail`.
+	// Without a record, fails with FAILED_PRECONDITION (ORDER_REFUSED) unless the tick was missed, or its record may
+	// have expired and `take_over` is set. The caller should also hold the job's lock, and ends the attempt with
+	// `Complete` or `Fail`.
 	BeginRerun(context.Context, *BeginRerunRequest) (*BeginRerunResponse, error)
 	mustEmbedUnimplementedScheduleServiceServer()
 }

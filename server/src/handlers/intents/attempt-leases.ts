@@ -2,7 +2,7 @@ import { intentLeaseName } from '../../access/intent-names.js';
 import type { Failure } from '../../core/failure.js';
 import { NO_SESSION } from '../../core/leases/minimum-hold.js';
 import { type ResourceKey, resourceKey } from '../../core/names.js';
-import type { HoldersAnswer, LeaseInspection } from '../../core/ports/inspection.js';
+import type { HolderRecord, HoldersAnswer, LeaseInspection } from '../../core/ports/inspection.js';
 import type { ServerCoreApi } from '../../core/session-api.js';
 import type { Intent, IntentAttempt } from '../../idempotency/intent.js';
 import { IntentsUnavailableError } from '../../idempotency/intent-store.js';
@@ -33,12 +33,17 @@ export class AttemptLeases {
 
   /** Whether a record is unfinished and the store still has the lease of its latest attempt. */
   async isRunning(intent: Intent): Promise<boolean> {
-    return intent.end === undefined && (await this.#isStored(intent));
+    return intent.end === undefined && (await this.#stored(intent)) !== undefined;
+  }
+
+  /** Returns when the attempt got its lease, if it still has that. After a takeover, its record does not tell. */
+  async grantedAtMs(attempt: IntentAttempt): Promise<number | undefined> {
+    return (await this.#stored(attempt))?.details?.grantedAtWallMs;
   }
 
   /** Whether the attempt still holds its lease, and holds it exclusively. */
   async isHeld(attempt: IntentAttempt): Promise<boolean> {
-    return this.isHeldHere(attempt) ?? (await this.#isStored(attempt));
+    return this.isHeldHere(attempt) ?? (await this.#stored(attempt)) !== undefined;
   }
 
   /** Like `isHeld`, and also checks the identity. Returns `undefined` unless the holder is connected to this server. */
@@ -48,12 +53,12 @@ export class AttemptLeases {
     return local.leaseId === attempt.leaseId && local.identity === attempt.identity && local.use?.mode !== 'shared';
   }
 
-  async #isStored(attempt: IntentAttempt): Promise<boolean> {
+  async #stored(attempt: IntentAttempt): Promise<HolderRecord | undefined> {
     const answer = await this.#read(resourceOf(attempt));
     if (answer?.kind !== 'known') throw new IntentsUnavailableError(`cannot read the lease: ${answer?.message}`);
     // The fencing token identifies a grant. The lease id may be missing if an older server made the grant. A record
     // with `NO_SESSION` belongs to a lease that has already ended.
-    return answer.holders.some(
+    return answer.holders.find(
       ({ mode, token, details }) =>
         mode === 'exclusive' &&
         token === attempt.token &&

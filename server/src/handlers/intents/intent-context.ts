@@ -16,7 +16,7 @@ export interface IntentContext {
   readonly leases: AttemptLeases;
   readonly authorizer: Authorizer;
   /** Refuses the tick of a scheduled job that must not begin. Default: every tick may. */
-  readonly checkTick?: ((attempt: IntentAttempt) => Promise<Failure | undefined>) | undefined;
+  readonly checkTick?: ((attempt: IntentAttempt, fingerprint: string) => Promise<Failure | undefined>) | undefined;
   /** Counts an event for the metrics. */
   readonly count: (event: IntentEvent, attempt?: IntentAttempt) => void;
   /** Remembers reused keys and refused calls for `holdfast doctor`. */

@@ -54,6 +54,24 @@ export const JOBS_MUTANTS: readonly Mutant[] = [
     test: 'begins only at a time that the job has missed',
   },
   {
+    id: 'rerun-expired',
+    title: 'a tick whose record may have expired is rerun only on request',
+    edits: [
+      {
+        file: 'server/src/jobs/rerun.ts',
+        original: "'mayHaveExpired' && !takeOver",
+        replacement: "'mayHaveExpired' && false",
+      },
+    ],
+    test: 'is not missed, and is rerun only on request, because its record may have expired',
+  },
+  {
+    id: 'extra-run-hides-night',
+    title: 'an extra run does not hide the night that a changed schedule would repeat',
+    edits: [{ file: 'server/src/jobs/job-catalog.ts', original: 'newest.every(isTick) ?', replacement: 'true ?' }],
+    test: 'is refused after a move although extra runs have followed the night',
+  },
+  {
     id: 'tick-until-decided',
     title: 'a request for a tick is not abandoned before it is decided',
     edits: [{ file: TICK, original: 'Math.max(0, Math.ceil(this.#leftMs()))', replacement: 'undefined' }],

@@ -1,12 +1,15 @@
 import { randomUUID } from 'node:crypto';
+import { Intent_State } from '@holdfast/protocol';
 import { expect } from 'chai';
 import { VirtualClock } from '#support/virtual-clock.js';
+import { OPTIONS } from '../../../../server/src/config/options.js';
 import type { CallContext } from '../../../../server/src/handlers/handler.js';
 import type { AttemptLeases } from '../../../../server/src/handlers/intents/attempt-leases.js';
 import type { IntentContext } from '../../../../server/src/handlers/intents/intent-context.js';
 import type { Intent, IntentId } from '../../../../server/src/idempotency/intent.js';
 import { IntentsUnavailableError } from '../../../../server/src/idempotency/intent-store.js';
 import {
+  EXTRA_RUN,
   JOB_KEY_PREFIX,
   type JobDeclaration,
   jobKey,
@@ -20,6 +23,7 @@ import { MemoryIntents } from '../../../../server/src/in-process/memory-intents.
 import { JobCatalog, type JobReport } from '../../../../server/src/jobs/job-catalog.js';
 import { JobGauge } from '../../../../server/src/jobs/job-gauge.js';
 import { jobHandlers } from '../../../../server/src/jobs/job-handlers.js';
+import { DEFAULT_KEEP_MS } from '../../../../server/src/jobs/job-state.js';
 import { beginRerun } from '../../../../server/src/jobs/rerun.js';
 import { EmbeddedIntents } from '../../../../server/src/store/embedded/intents/embedded-intents.js';
 import type { StoredJob } from '../../../../server/src/store/embedded/intents/intent-log.js';
@@ -48,7 +52,8 @@ class Calendar extends VirtualClock {
 /** A store with its catalog. Times are in UTC, and in 2027 unless they name a year. */
 class Jobs {
   readonly clock = new Calendar(0, timeOf('01-01T00:30'));
-  readonly held = new Set<string>();
+  /** When each run in progress got its lease. */
+  readonly held = new Map<string, number>();
   readonly store: EmbeddedIntents;
   readonly catalog: JobCatalog;
 
@@ -56,7 +61,10 @@ class Jobs {
     const { clock, held } = this;
     const log = Object.assign(new MemoryIntents(), { jobs: () => stored });
     this.store = new EmbeddedIntents({ log, clock, keepMs, onFailure: expect.fail });
-    const leases = { isRunning: async ({ key }: Intent) => held.has(key) } as AttemptLeases;
+    const leases = {
+      isRunning: async ({ key }: Intent) => held.has(key),
+      grantedAtMs: async ({ key }: IntentId) => held.get(key),
+    } as unknown as AttemptLeases;
     this.catalog = new JobCatalog(this.store, leases, clock);
   }
 
@@ -78,19 +86,33 @@ class Jobs {
     tick: string,
     end: 'done' | 'failed' | 'running' | 'crashed' = 'done',
     name = 'billing',
+    fingerprint = '',
   ): Promise<IntentId> {
     const key = tickKey(jobKey(name), timeOf(tick));
     const attempt = { namespace: 'default', key, leaseId: 'l', token: 1n, identity: '' };
-    await this.store.begin(attempt, { fingerprint: '', clientName: 'host', takeOver: false });
-    if (end === 'running') this.held.add(key);
+    await this.store.begin(attempt, { fingerprint, clientName: 'host', takeOver: false });
+    if (end === 'running') this.held.set(key, this.clock.wallMs());
     if (end === 'done') await this.store.finish(attempt, { kind: 'done', json: undefined });
     if (end === 'failed') await this.store.finish(attempt, { kind: 'failed', message: 'no', json: undefined });
     return attempt;
   }
 
   /** Returns whether the tick may begin now. */
-  async admits(tick: string): Promise<boolean> {
-    return (await this.catalog.checkTick({ ...BILLING, key: tickKey(BILLING.key, timeOf(tick)) })) === undefined;
+  async admits(tick: string, fingerprint = ''): Promise<boolean> {
+    return (
+      (await this.catalog.checkTick({ ...BILLING, key: tickKey(BILLING.key, timeOf(tick)) }, fingerprint)) === undefined
+    );
+  }
+
+  /** Returns the state of the record that a rerun finds, or the start of its refusal. */
+  async rerun(tick: string, takeOver = false): Promise<string> {
+    const key = tickKey(BILLING.key, timeOf(tick));
+    const attempt = { namespace: 'default', key, leaseId: randomUUID(), token: 2n };
+    const answer = await beginRerun({ attempt, clientName: 'host', takeOver }, this.catalog, CONTEXT);
+    if ('failure' in answer) return `${answer.failure.reason} ${answer.failure.message.split(':')[0]}`;
+    if (answer.response.intent?.state !== Intent_State.STATE_NEW) return 'not begun';
+    this.held.set(key, this.clock.wallMs());
+    return 'begun';
   }
 
   async list(ranges?: readonly KeyRange[]): Promise<readonly JobReport[]> {
@@ -143,6 +165,18 @@ describe('the state of a job', () => {
     jobs.held.clear();
     expect(await jobs.states('01-01T03:00')).to.equal('overdue');
   });
+
+  for (const [kind, end] of [
+    ['a failed', 'failed'],
+    ['an unknown', 'crashed'],
+  ] as const) {
+    it(`is hung only an hour after the late rerun of ${kind} tick has begun`, async () => {
+      await jobs.declare(HOURLY);
+      await jobs.goTo('01-01T01:00').run('01-01T01:00', end);
+      expect(await jobs.goTo('01-01T09:30').rerun('01-01T01:00', true)).to.equal('begun');
+      expect(await jobs.states('01-01T09:30', '01-01T10:29', '01-01T10:30')).to.equal('ok ok hung');
+    });
+  }
 
   it('is early if the newest tick began over a minute before its time, also without a schedule', async () => {
     await jobs.run('01-01T00:31');
@@ -295,11 +329,11 @@ describe('the state of a job', () => {
     const ticksMs = ['04', '03', '01'].map((hour) => timeOf(`01-01T${hour}:00`));
     expect(await missed('01-01T06:04')).to.deep.equal({ ticksMs, sinceMs: timeOf('01-01T00:30'), hasMore: false });
     const times = ['00:00', '01:00', '01:01', '06:00'].map((time) => timeOf(`01-01T${time}`));
-    expect(await Promise.all(times.map((ms) => jobs.catalog.isMissed(BILLING, ms)))).to.deep.equal([
-      false,
-      true,
-      false,
-      false,
+    expect(await Promise.all(times.map((ms) => jobs.catalog.judgeUnrecorded(BILLING, ms)))).to.deep.equal([
+      'notExpected',
+      'missed',
+      'notExpected',
+      'notExpected',
     ]);
     expect(await missed('01-06T00:05')).to.include({ sinceMs: timeOf('01-01T20:00'), hasMore: true });
   });
@@ -342,6 +376,25 @@ describe('a late tick without a record', () => {
     expect(await jobs.admits('01-08T03:00')).to.equal(true);
     await jobs.goTo('01-11T04:00').run('01-11T04:00');
     expect(await jobs.admits('01-11T03:00')).to.equal(true);
+  });
+
+  it('is not refused because of an extra run', async () => {
+    await jobs.goTo('01-02T02:01').run('01-02T02:01', 'done', 'billing', EXTRA_RUN);
+    await jobs.goTo('01-02T02:02').declare(cron('0 2 * * *'));
+    expect(await jobs.admits('01-02T02:00')).to.equal(true);
+  });
+
+  it('is refused after a move although extra runs have followed the night', async () => {
+    for (const time of ['01-01T20:00', '01-01T21:00']) await jobs.goTo(time).run(time, 'done', 'billing', EXTRA_RUN);
+    expect(await jobs.admits('01-01T02:00')).to.equal(false);
+  });
+
+  it('is never refused if it is an extra run', async () => {
+    jobs.goTo('01-01T05:00');
+    expect([await jobs.admits('01-01T04:00'), await jobs.admits('01-01T04:00', EXTRA_RUN)]).to.deep.equal([
+      false,
+      true,
+    ]);
   });
 
   it('is not decided while the declaration cannot be read, which a tick on time never needs', async () => {
@@ -543,13 +596,71 @@ describe('a rerun of a tick without a record', () => {
     await jobs.declare(cron('0 3 * * *'));
     await jobs.goTo('01-01T03:00').run('01-01T03:00');
     jobs.goTo('01-02T12:00');
-    const rerun = async (tick: string): Promise<string> => {
-      const key = tickKey(BILLING.key, timeOf(tick));
-      const attempt = { namespace: 'default', key, leaseId: randomUUID(), token: 2n };
-      const answer = await beginRerun({ attempt, clientName: 'host', takeOver: false }, jobs.catalog, CONTEXT);
-      return 'failure' in answer ? answer.failure.reason : 'begun';
-    };
-    for (const tick of ['01-02T03:01', '01-03T03:00']) expect(await rerun(tick), tick).to.equal('ORDER_REFUSED');
-    expect(await rerun('01-02T03:00')).to.equal('begun');
+    for (const tick of ['01-02T03:01', '01-03T03:00'])
+      expect(await jobs.rerun(tick, true), tick).to.equal('ORDER_REFUSED no such tick');
+    expect(await jobs.rerun('01-02T03:00')).to.equal('begun');
+  });
+});
+
+describe('a rerun of an extra run', () => {
+  it('takes an unknown outcome over, and leaves the record that of an extra run', async () => {
+    const jobs = new Jobs();
+    const id = await jobs.run('01-01T00:30', 'crashed', 'billing', EXTRA_RUN);
+    expect([await jobs.rerun('01-01T00:30'), await jobs.rerun('01-01T00:30', true)]).to.deep.equal([
+      'not begun',
+      'begun',
+    ]);
+    expect(await jobs.store.find(id)).to.include({ fingerprint: EXTRA_RUN, token: 2n });
+  });
+});
+
+describe('a tick without a record that is older than the default retention period, under a longer one', () => {
+  let jobs: Jobs;
+  /** Declares a schedule often enough to keep its entry until the 20th. */
+  async function keepDeclared(schedule: string): Promise<void> {
+    for (const day of ['01-07', '01-13', '01-19']) await jobs.goTo(`${day}T00:00`).declare(cron(schedule));
+    jobs.goTo('01-20T00:00');
+  }
+  async function oldestMissed(): Promise<number | undefined> {
+    return (await jobs.catalog.missedTicks((await jobs.list())[0] as JobReport))?.ticksMs.at(-1);
+  }
+  beforeEach(() => {
+    jobs = new Jobs(30 * DAY);
+  });
+
+  it('is judged by the default of --intents-keep', () => {
+    expect(OPTIONS.intentsKeep.fallback).to.equal(`${DEFAULT_KEEP_MS / HOUR}h`);
+  });
+
+  it('is not missed, and is rerun only on request, because its record may have expired', async () => {
+    await jobs.declare(cron('0 3 * * *'));
+    await keepDeclared('0 3 * * *');
+    expect(await oldestMissed()).to.equal(timeOf('01-13T03:00'));
+    expect(await jobs.rerun('01-05T03:00')).to.equal('ORDER_REFUSED outcome unknown');
+    expect(await jobs.rerun('01-05T03:00', true)).to.equal('begun');
+  });
+
+  it('is not missed because of an older record that is unfinished, or has ended later', async () => {
+    await jobs.declare(cron('0 3 * * *'));
+    await jobs.goTo('01-01T03:00').run('01-01T03:00', 'crashed');
+    await keepDeclared('0 3 * * *');
+    await jobs.run('01-02T03:00');
+    expect(await oldestMissed()).to.equal(timeOf('01-13T03:00'));
+    expect(await jobs.rerun('01-05T03:00')).to.equal('ORDER_REFUSED outcome unknown');
+  });
+
+  it('is missed if a record that ended before it is still there', async () => {
+    await jobs.declare(cron('0 3 * * *'));
+    await jobs.goTo('01-02T03:00').run('01-02T03:00');
+    await keepDeclared('0 3 * * *');
+    expect(await oldestMissed()).to.equal(timeOf('01-03T03:00'));
+    expect(await jobs.rerun('01-05T03:00')).to.equal('begun');
+  });
+
+  it('makes its job overdue only if such a record is there', async () => {
+    for (const name of ['billing', 'mail']) await jobs.declare(cron('0 3 1,5 * *'), name);
+    await jobs.goTo('01-01T03:00').run('01-01T03:00', 'done', 'mail');
+    for (const name of ['billing', 'mail']) await jobs.goTo('01-06T00:00').declare(cron('0 3 1,5 * *'), name);
+    expect((await jobs.goTo('01-20T00:00').list()).map(({ state }) => state)).to.deep.equal(['ok', 'overdue']);
   });
 });

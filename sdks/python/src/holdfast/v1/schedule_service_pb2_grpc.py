@@ -80,8 +80,9 @@ class ScheduleServiceServicer(object):
 
     def BeginRerun(self, request, context):
         """Like `IdempotencyService.Begin`, for a past tick that is to run again. Replaces a failed record with the attempt's.
-        Without a record, fails with FAILED_PRECONDITION (ORDER_REFUSED) unless the tick was missed. The caller should also
-        hold the job's lock, and ends the attempt with `Complete` or `Fail`.
+        Without a record, fails with FAILED_PRECONDITION (ORDER_REFUSED) unless the tick was missed, or its record may
+        have expired and `take_over` is set. The caller should also hold the job's lock, and ends the attempt with
+        `Complete` or `Fail`.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
