@@ -3,6 +3,8 @@ import unittest
 from support import GRPC_SERVER, HTTP_SERVER, run
 
 GEVENT = "from gevent import monkey; monkey.patch_all()\n"
+# At a fork beside an open call, grpcio logs that it skips its fork handlers.
+QUIET_GRPC = 'os.environ["GRPC_VERBOSITY"] = "ERROR"\n'
 PRELUDE = """
 import time, warnings, holdfast
 warnings.simplefilter("ignore", DeprecationWarning)
@@ -30,9 +32,19 @@ with (lock := client.lock("fork")) as lease:
     print(len(client.holders("fork")))
 """
         self.assertRegex(
-            run(PRELUDE + program, GRPC_SERVER),
+            run(QUIET_GRPC + PRELUDE + program, GRPC_SERVER),
             r"^\[\]\n(lease lost: .* parent .*\n){2}client used after fork.*http://.*\n1\n$",
         )
+
+    def test_a_child_that_ends_normally_leaves_the_stream_of_its_parent_alone(self):
+        program = """
+with client.lock("fork/stream", ttl=6) as lease:
+    stream = client._background()._keeper._session.link.current
+    for action in (lambda: None, client.close, lambda: client.lock("fork/other").acquire()):
+        in_child(action)
+    print(lease.wait_lost(6), stream.ended.done())
+"""
+        self.assertRegex(run(QUIET_GRPC + PRELUDE + program, GRPC_SERVER), r"^client used after fork.*\nFalse False\n$")
 
     def test_a_child_takes_its_own_locks_and_leaves_those_of_its_parent(self):
         program = """
@@ -60,6 +72,12 @@ print(client.lock("fork/orphan", wait=30).acquire().names)
 """
         for patch in ("", GEVENT):
             self.assertEqual(run(patch + PRELUDE + program, HTTP_SERVER), "('fork/orphan',)\n")
+        program = program.replace("print(client", f"print(holdfast.Client({HTTP_SERVER!r})")
+        self.assertEqual(run(QUIET_GRPC + PRELUDE + program, GRPC_SERVER), "('fork/orphan',)\n")
+
+    def test_grpc_under_gevent_takes_a_free_lock_without_a_stream(self):
+        program = 'with client.lock("green/grpc") as lease: print(lease.wait_lost(0.01))'
+        self.assertRegex(run(GEVENT + PRELUDE + program, GRPC_SERVER), "False\n$")
 
     def test_grpc_warns_wherever_threads_are_replaced_and_its_remedy_works(self):
         eventlet = "import warnings; warnings.simplefilter('ignore')\nimport eventlet; eventlet.monkey_patch()\n"

@@ -19,7 +19,7 @@ from holdfast._locks.lease import LeaseState
 from holdfast._locks.rejoining import Rejoining
 from holdfast._runtime.clock import Stopwatch
 from holdfast.v1.lock_service_pb2 import AcquireRequest, AcquireResponse, ExtendResponse, GetHoldersResponse
-from support import SERVER, clocks, run, until
+from support import HTTP_SERVER, SERVER, clocks, run, until
 
 
 class Validity(unittest.TestCase):
@@ -92,7 +92,7 @@ holdfast._runtime.clock.wall = lambda: time.time() + 3600
 
     def test_an_extension_with_another_token_ends_the_lease_without_a_release(self):
         name = str(uuid.uuid4())
-        lease = self.client.lock(name, ttl=4).acquire()
+        lease = self.enterContext(holdfast.Client(HTTP_SERVER)).lock(name, ttl=4).acquire()
         stored = lease.token
         lease._state.grant.token -= 1
         self.assertTrue(lease.wait_lost(10))
@@ -138,8 +138,9 @@ holdfast._runtime.clock.wall = lambda: time.time() + 3600
             self.assertEqual(rejoining.delay_after(term, OSError()), 1)
 
     def test_a_block_leaves_a_failing_release_to_the_background(self):
+        client = self.enterContext(holdfast.Client(HTTP_SERVER))
         outage = mock.patch("holdfast._locks.keeper.Keeper._call", side_effect=holdfast.UnavailableError("refused"))
-        with mock.patch("holdfast._locks.lease.RELEASE_WAIT", 3600), outage, self.client.lock("a", ttl=60):
+        with mock.patch("holdfast._locks.lease.RELEASE_WAIT", 3600), outage, client.lock("a", ttl=60):
             since = Stopwatch()
         self.assertLess(since.elapsed, 30)
         self.client.lock("a", wait=20).acquire()

@@ -1,41 +1,20 @@
 """The rule for leaving a frozen server, in virtual time, and work that blocks its event loop."""
 
 import asyncio
-import queue
-import threading
 import time
 import unittest
-from collections import deque
 from functools import partial
 from types import SimpleNamespace
-from unittest import mock
 
 import holdfast
 from holdfast._locks.acquisition import Acquisition
 from holdfast._locks.keeper import Keeper
-from holdfast._runtime import clock as _clock
 from holdfast._runtime.future import Future
 from holdfast._runtime.loop import Loop
 from holdfast._transport.transport import Transport
 from holdfast.v1 import lock_service_pb2 as pb
-from support import HTTP_SERVER
-
-
-class VirtualTime(deque):
-    """The inbox of a loop, which advances the clocks of this thread instead of waiting."""
-
-    now = 0.0
-    put = deque.append
-
-    def get(self, timeout):
-        if self:
-            return self.popleft()
-        self.now += max(timeout, 1e-6)
-        raise queue.Empty
-
-    def replace(self, name):
-        real, thread = getattr(_clock, name), threading.get_ident()
-        return mock.patch.object(_clock, name, lambda: self.now if threading.get_ident() == thread else real())
+from support import SERVER
+from virtual_session import VirtualTime
 
 
 class Replica:
@@ -66,9 +45,9 @@ def count_losses(ttl, count, freeze_after):
         loop._inbox = clock
         replicas = [Replica(loop, ttl), Replica(loop, ttl)]
         servers = SimpleNamespace(
-            addresses=["a", "b"], uses_http=False, prefer_first=False, credentials=dict, connect=lambda _: replicas
+            addresses=["a", "b"], prefer_first=False, credentials=dict, connect=lambda _: replicas
         )
-        keeper = Keeper(loop, Transport(loop, servers))
+        keeper = Keeper(Transport(loop, servers), "test")
         locks = [Acquisition(pb.AcquireRequest(names=[str(i)], ttl_ms=ttl * 1000), 0, {}) for i in range(count)]
         for index, lock in enumerate(locks):
             loop.set_timer(lock, ttl * min(index, 40) / 100, partial(keeper.add, lock))
@@ -90,7 +69,7 @@ class Timeline(unittest.TestCase):
 class BlockingSteps(unittest.IsolatedAsyncioTestCase):
     async def test_work_that_yields_between_steps_of_a_fifth_of_the_ttl_keeps_its_lease(self):
         asyncio.get_running_loop().set_debug(False)
-        async with holdfast.AsyncClient(HTTP_SERVER) as client, client.lock("steps", ttl=3) as lease:
+        async with holdfast.AsyncClient(SERVER) as client, client.lock("steps", ttl=3) as lease:
             for _ in range(6):
                 until = time.monotonic() + 0.6
                 while time.monotonic() < until:

@@ -18,27 +18,30 @@ from unittest import mock
 
 import grpc
 import holdfast
-from holdfast._locks import acquisition as _acquisition
 from holdfast._locks import keeper as _keeper
 from holdfast._locks import overlap as _overlap
+from holdfast._locks import unary_request as _unary_request
 from holdfast._transport import transport as _transport
 from holdfast._transport.endpoint import Call
 from holdfast._transport.http import Connection, HttpEndpoint
 from holdfast.rpc.error_details_pb2 import ErrorInfo, RetryInfo
-from holdfast.v1.lock_service_pb2 import AcquireResponse, ExtendResponse, GetHoldersRequest, ReleaseResponse
+from holdfast.v1.lock_service_pb2 import AcquireRequest, GetHoldersRequest
 from support import GRPC_SERVER, HTTP_SERVER, PATIENCE, clocks, until
 
-RELEASED = ReleaseResponse(outcome=ReleaseResponse.OUTCOME_RELEASED)
 GRANT = {"token": "1", "validMs": "600000", "leaseId": "id"}
 EXTENDED = {"token": "1", "validMs": "900000"}
 
 
 class Grpc(unittest.TestCase):
-    def scripted(self, **methods):
+    def scripted(self, Session=None, **methods):
         """Connects to a server with these handlers that allows 100 streams per connection, as a load balancer may."""
-        handlers = {name: grpc.unary_unary_rpc_method_handler(method) for name, method in methods.items()}
-        service = grpc.method_handlers_generic_handler("holdfast.v1.LockService", handlers)
-        server = grpc.server(ThreadPoolExecutor(300), [service], options=[("grpc.max_concurrent_streams", 100)])
+        calls = {name: grpc.unary_unary_rpc_method_handler(method) for name, method in methods.items()}
+        streams = {"Session": grpc.stream_stream_rpc_method_handler(Session)} if Session else {}
+        services = [
+            grpc.method_handlers_generic_handler("holdfast.v1.LockService", calls),
+            grpc.method_handlers_generic_handler("holdfast.v1.LeaseService", streams),
+        ]
+        server = grpc.server(ThreadPoolExecutor(300), services, options=[("grpc.max_concurrent_streams", 100)])
         port = server.add_insecure_port("127.0.0.1:0")
         server.start()
         self.addCleanup(server.stop, 0)
@@ -46,12 +49,18 @@ class Grpc(unittest.TestCase):
 
     def test_foreign_errors_are_transient(self):
         for code in (grpc.StatusCode.ABORTED, grpc.StatusCode.FAILED_PRECONDITION):
-            client = self.scripted(Acquire=lambda _, context, code=code: context.abort(code, "proxy"))
-            self.assertRaises(holdfast.UnavailableError, client.lock("a", wait=0).__enter__)
+
+            def refuse(_, context, code=code):
+                context.abort(code, "proxy")
+
+            client = self.scripted(GetHolders=refuse, Session=refuse)
+            self.assertRaisesRegex(holdfast.UnavailableError, "proxy", client.holders, "a")
+            self.assertRaisesRegex(holdfast.UnavailableError, "proxy", client.lock("a", wait=0).acquire)
 
     def test_the_wrapper_of_a_monitoring_agent_is_left_out(self):
         agent = functools.wraps(grpc.insecure_channel)(lambda *_: self.fail("the channel is intercepted"))
         with mock.patch.object(grpc, "insecure_channel", agent), holdfast.Client(GRPC_SERVER) as client:
+            client.lock("unmonitored").acquire().release()
             self.assertEqual(client.holders("unmonitored"), [])
 
     def test_the_loop_starts_outside_the_context_of_the_first_call(self):
@@ -66,43 +75,26 @@ class Grpc(unittest.TestCase):
             client.holders("untraced")
         self.assertIsNone(seen["holdfast"])
 
-    def test_waiters_beyond_the_stream_limit_block_no_other_call(self):
+    def test_calls_beyond_the_stream_limit_block_no_other_call(self):
         waiting, over = threading.Semaphore(0), threading.Event()
 
-        def acquire(*_):
+        def hang(*_):
             waiting.release()
             over.wait()
             return b""
 
-        client = self.scripted(
-            Acquire=acquire, GetHolders=lambda *_: b"", Release=lambda *_: RELEASED.SerializeToString()
-        )
+        client = self.scripted(Acquire=hang, GetHolders=lambda *_: b"")
         self.addCleanup(over.set)
-        with ThreadPoolExecutor(110) as pool, mock.patch.object(_acquisition, "CALL_TIMEOUT", 600), client:
-            for index in range(110):
-                pool.submit(client.lock(str(index), wait=600).__enter__)
-            for _ in range(110):
-                self.assertTrue(waiting.acquire(timeout=60))
-            self.assertEqual(client.holders("a"), [])
+        for _ in range(110):
+            client._background().submit(lambda transport: transport.send(0, AcquireRequest(), 600), is_endless=True)
+        for _ in range(110):
+            self.assertTrue(waiting.acquire(timeout=60))
+        self.assertEqual(client.holders("a"), [])
 
     def test_the_user_agent_names_the_client(self):
         agents = []
         self.scripted(GetHolders=lambda _, call: agents.append(dict(call.invocation_metadata())) or b"").holders("a")
         self.assertRegex(agents[0]["user-agent"], f"^holdfast-python/{holdfast.__version__} ")
-
-    def test_a_slow_extension_counts(self):
-        def extend(*_):
-            time.sleep(1.5)  # More than a quarter of the time that remains.
-            return ExtendResponse(token=1, valid_ms=600_000).SerializeToString()
-
-        client = self.scripted(
-            Acquire=lambda *_: AcquireResponse(token=1, valid_ms=6000).SerializeToString(),
-            Extend=extend,
-            Release=lambda *_: RELEASED.SerializeToString(),
-        )
-        with client.lock("a") as lease:
-            while lease.remaining < 6:
-                self.assertFalse(lease.wait_lost(0.05))
 
 
 class Http(unittest.TestCase):
@@ -170,7 +162,7 @@ class Http(unittest.TestCase):
 
         cut_off = b"HTTP/1.1 200 OK\r\nContent-Type: application/proto\r\nContent-Length: 2\r\n\r\n"
         # Only a request of this size is sent, and answered, in protobuf.
-        call = Call(GetHoldersRequest(name="a" * 70_000), PATIENCE, {}, False, None)
+        call = Call(GetHoldersRequest(name="a" * 70_000), PATIENCE, {}, None)
         for answer in (cut_off, b"HTTP/1.1 103 Early Hints\r\n\r\n"):
             with socket.create_server(("127.0.0.1", 0)) as listener, ThreadPoolExecutor() as pool:
                 served = pool.submit(serve, listener, answer)
@@ -181,6 +173,15 @@ class Http(unittest.TestCase):
                 finally:
                     connection.close()
                 served.result(PATIENCE)
+
+    def test_a_slow_extension_counts(self):
+        # The answer takes more than a quarter of the time that remains.
+        client = self.scripted(
+            Acquire=lambda _: {**GRANT, "validMs": "6000"}, Extend=lambda _: time.sleep(1.5) or EXTENDED
+        )
+        with client.lock("a") as lease:
+            while lease.remaining < 6:
+                self.assertFalse(lease.wait_lost(0.05))
 
     def test_a_value_cannot_add_a_header(self):
         client = self.scripted(Acquire=lambda _: GRANT)
@@ -205,7 +206,7 @@ class Http(unittest.TestCase):
     def test_time_in_the_queue_of_the_process_counts_as_waiting(self):
         over = threading.Event()
         client = self.scripted(Acquire=lambda _: over.wait() and GRANT)
-        with ThreadPoolExecutor(9) as pool, mock.patch.object(_acquisition, "CALL_TIMEOUT", 6000):
+        with ThreadPoolExecutor(9) as pool, mock.patch.object(_unary_request, "CALL_TIMEOUT", 6000):
             waiters = [pool.submit(client.lock("a", wait=6000).acquire) for _ in range(9)]
             until(lambda: len(client._background()._leases) == 9 and len(self.calls) == 8)
             time.sleep(0.1)
@@ -403,13 +404,13 @@ class Http(unittest.TestCase):
             return [request["names"][0] for request in self.requests("Acquire") if "wait_ms" in request]
 
         self.enterContext(mock.patch.object(_transport, "WAITING_HTTP_CALLS", 1))
-        self.enterContext(mock.patch.object(_acquisition, "NEW_WAIT", 600))
+        self.enterContext(mock.patch.object(_unary_request, "NEW_WAIT", 600))
         client = self.scripted(Acquire=acquire)
         with ThreadPoolExecutor() as pool, client:
             for name in ("old", "middle", "new"):
                 pool.submit(client.lock(name, wait=6000).acquire)
                 until(lambda name=name: open_waits()[-5:] == [name] * 5)
-            with mock.patch.object(_acquisition, "NEW_WAIT", 0):
+            with mock.patch.object(_unary_request, "NEW_WAIT", 0):
                 until(lambda: set(open_waits()[-6:]) == {"old", "middle", "new"})
 
     def test_waiters_take_a_limited_number_of_connections_and_block_no_other_call(self):
@@ -421,7 +422,7 @@ class Http(unittest.TestCase):
 
         self.enterContext(mock.patch("os.sysconf", return_value=128))
         client = self.scripted(Acquire=acquire, Extend=lambda _: EXTENDED)
-        with ThreadPoolExecutor(100) as pool, mock.patch.object(_acquisition, "CALL_TIMEOUT", 6000), client:
+        with ThreadPoolExecutor(100) as pool, mock.patch.object(_unary_request, "CALL_TIMEOUT", 6000), client:
             for index in range(100):
                 pool.submit(client.lock(str(index), wait=6000).acquire)
             until(lambda: len({request["key"] for request in self.requests("Acquire")}) == 100)

@@ -54,7 +54,7 @@ describe('the Python SDK under monitoring agents', () => {
           expect(code, stderr).to.equal(0);
 
           const calls: string[][] = JSON.parse(stdout.replace('restart\n', ''));
-          expect(calls.join()).to.match(/Extend.*Release.*Watch/);
+          expect(calls.join()).to.match(/Watch.*heartbeat.*release.*resume/);
           const traced = agents.includes('OpenTelemetry') ? ACQUIRES : [];
           expect(calls.filter((call) => call.length > 1)).to.deep.equal(
             traced.map(([lock, request]) => [`acquire ${lock}`, request]),

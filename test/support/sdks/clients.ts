@@ -28,9 +28,9 @@ const python = [PYTHON, join(ROOT, 'test/e2e/sdks/workers/worker.py')] as const;
 /** The clients that must pass every scenario. */
 const CURRENT = {
   typescript: { command: node, env: { CLIENT_DIST: join(ROOT, 'client/dist') }, transport: 'grpc', lacks: [] },
-  python: { command: python, transport: 'grpc', lacks: ['session'] },
+  python: { command: python, transport: 'grpc', lacks: [] },
   'python-http': { command: python, transport: 'http', lacks: ['session'] },
-  asyncio: { command: python, transport: 'grpc', lacks: ['session'] },
+  asyncio: { command: python, transport: 'grpc', lacks: [] },
   go: { command: [join(BUILT_WORKERS, 'go-worker')], transport: 'http', lacks: ['session', 'partitions'] },
   'go-grpc': { command: [join(BUILT_WORKERS, 'go-worker')], transport: 'grpc', lacks: ['partitions'] },
   java: {
@@ -48,7 +48,11 @@ if (!CHECKED) {
   const { version } = PREVIOUS_RELEASE;
   Object.assign(RELEASED, {
     [`typescript-${version}`]: { ...CURRENT.typescript, env: { CLIENT_DIST: PREVIOUS_RELEASE.file('client/dist') } },
-    [`python-${version}`]: { ...CURRENT.python, env: { PYTHONPATH: PREVIOUS_RELEASE.file('sdks/python/src') } },
+    [`python-${version}`]: {
+      ...CURRENT.python,
+      env: { PYTHONPATH: PREVIOUS_RELEASE.file('sdks/python/src') },
+      lacks: ['session'],
+    },
     [`go-${version}`]: { ...CURRENT.go, command: [join(BUILT_WORKERS, `go-worker-${version}`)] },
   });
 }

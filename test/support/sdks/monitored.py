@@ -1,7 +1,7 @@
 """A service under monitoring agents, which export nothing. usage: monitored.py AGENT,… ADDRESS [CA]
 
 Holds one lock while it waits for another and watches a third. Prints "restart" when the server should restart, and
-continues at a line of input. Ends with a line of JSON that lists the traces of its calls.
+continues at a line of input. Ends with a line of JSON that lists the traces of its calls and frames.
 """
 
 import contextlib
@@ -13,6 +13,7 @@ from concurrent.futures import ThreadPoolExecutor
 import grpc._channel
 import holdfast
 import sentry_sdk
+from holdfast._session.stream import Stream
 from opentelemetry import trace
 from opentelemetry.instrumentation.grpc import GrpcInstrumentorClient
 from opentelemetry.instrumentation.threading import ThreadingInstrumentor
@@ -52,16 +53,16 @@ def request(name):
             yield
 
 
+def note(what, traces):
+    calls.add((what, *sorted({name for id, name in requests.copy().items() if id in traces})))
+
+
 def record(owner, method):
     """Notes the requests whose traces a call carries or runs in, below any interceptor."""
     send = getattr(owner, method)
 
     def recording(self, message, *args, **options):
-        traces = f"{options.get('metadata')} {current_traces()}"
-        what = type(message).__name__
-        if what == "AcquireRequest":
-            what = f"acquire {message.names[0]}"
-        calls.add((what, *sorted({name for id, name in requests.copy().items() if id in traces})))
+        note(type(message).__name__, f"{options.get('metadata')} {current_traces()}")
         return send(self, message, *args, **options)
 
     setattr(owner, method, recording)
@@ -69,6 +70,18 @@ def record(owner, method):
 
 record(grpc._channel._UnaryUnaryMultiCallable, "future")
 record(grpc._channel._UnaryStreamMultiCallable, "__call__")
+record(grpc._channel._StreamStreamMultiCallable, "__call__")
+queue = Stream.queue
+
+
+def queue_and_record(stream, frame):
+    kind = frame.WhichOneof("kind")
+    what = f"acquire {frame.acquire.resources[0].name}" if kind == "acquire" else kind
+    note(what, f"{frame.acquire.traceparent} {current_traces()}")
+    queue(stream, frame)
+
+
+Stream.queue = queue_and_record
 
 
 def await_extension(lease):

@@ -1,7 +1,8 @@
-"""A Django site and a Celery application that share one client, which is used before any worker is forked."""
+"""A Django site and a Celery application that share one client, which is made before any worker is forked."""
 
 import os
 import time
+from pathlib import Path
 
 import celery
 import django.conf
@@ -12,8 +13,10 @@ import django.urls
 import holdfast
 
 client = holdfast.Client(os.environ["HOLDFAST_URL"])
-with client.lock("migrations"):
-    pass
+# Only over HTTP may the parent use the client too.
+if os.environ["HOLDFAST_URL"].startswith("http"):
+    with client.lock("migrations"):
+        pass
 cart = client.lock("cart", ttl=5, wait=60)
 
 
@@ -47,7 +50,21 @@ def hold(_request):
     return query()
 
 
-urlpatterns = [django.urls.path(view.__name__, view) for view in (turn, hold)]
+def keep_lease():
+    """Holds a lock of this process until the file `finish` exists."""
+    with client.lock(f"kept/{os.getpid()}", ttl=15) as lease:
+        Path(f"held-{os.getpid()}-{lease.token}").touch()
+        while not os.path.exists("finish") and not lease.wait_lost(0.05):
+            pass
+    Path(f"released-{os.getpid()}").touch()
+
+
+def keep(_request):
+    keep_lease()
+    return query()
+
+
+urlpatterns = [django.urls.path(view.__name__, view) for view in (turn, hold, keep)]
 django.conf.settings.configure(
     ROOT_URLCONF=__name__,
     ALLOWED_HOSTS=["*"],
@@ -58,3 +75,4 @@ site = django.core.wsgi.get_wsgi_application()
 
 queue = celery.Celery(broker=os.environ["BROKER_URL"])
 job = queue.task(take_turn)
+long_job = queue.task(keep_lease)

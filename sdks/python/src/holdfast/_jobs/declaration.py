@@ -29,7 +29,7 @@ async def keep_declared(request: DeclareJobRequest, started: Future[None], trans
 async def _declare(request: DeclareJobRequest, transport: Transport) -> bool:
     """Bypasses `Transport.call`, which would log a failure and leave the server."""
     with contextlib.suppress(Exception):
-        response, end = transport.start(transport.route, Call(request, TIMEOUT, {}, False, None))
+        response, end = transport.start(transport.route, Call(request, TIMEOUT, {}, None))
         try:
             return await wait(response, TIMEOUT) and not response.exception()
         finally:

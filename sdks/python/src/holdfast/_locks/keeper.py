@@ -1,4 +1,4 @@
-"""Extends and releases all locks of a client, in batches. Runs on the client's background thread.
+"""Extends and releases the locks of a client without a session, in batches. Runs on the client's loop.
 
 A try is overdue when its server has been silent for longer than the lock's `patience`. The next server is then asked
 too, as far as `OverlapBudget` allows. A route is a number that selects a server; `route + 1` selects the next one.
@@ -12,13 +12,15 @@ from typing import Any
 
 from .._errors import HoldfastError, LeaseLostError, LossCause, UnavailableError
 from .._runtime.clock import Stopwatch
-from .._runtime.loop import POLL_INTERVAL, TIMER_RESOLUTION, Loop, Task, sleep, wait, warn
+from .._runtime.loop import POLL_INTERVAL, TIMER_RESOLUTION, Task, sleep, wait
 from .._transport.endpoint import unavailable
 from .._transport.transport import Transport, backoff
 from ..v1 import lock_service_pb2 as pb
 from .acquisition import Acquisition
 from .overlap import OverlapBudget
+from .releasing import release_when_due
 from .timeline import MIN_INTERVAL, extension_delay, extension_patience, patience_while_slow
+from .unary_request import UnaryRequest
 
 RELEASE_TIMEOUT = 2.0
 # Calls that a frozen server keeps must not hold up the rest, so a call counts as recent only for a multiple of
@@ -48,11 +50,11 @@ TRANSIENT_REASONS = {"STORE_UNAVAILABLE", "DRAINING", "LIMIT_REACHED", "INTERNAL
 class Entry:
     """One lock from its first call to its release."""
 
-    def __init__(self, acquisition: Acquisition) -> None:
-        self.state = acquisition.state
-        self.acquisition = acquisition
+    def __init__(self, acquire: UnaryRequest) -> None:
+        self.state = acquire.state
+        self.acquire = acquire
         self.size = ENTRY_BYTES + len(json.dumps([self.state.namespace, self.state.names]))
-        self.request: Any = pb.ExtendRequest(**acquisition.identity, ttl_ms=acquisition.request.ttl_ms)
+        self.request: Any = pb.ExtendRequest(**acquire.identity, ttl_ms=acquire.request.ttl_ms)
         self.failures = self.batch_refusals = 0
         # How many tries in a row were overdue.
         self.overdue_tries = 0
@@ -73,8 +75,9 @@ class Entry:
 class Keeper:
     """Acquires each lock, extends it while it is held, and releases it however its `LeaseState` ends."""
 
-    def __init__(self, loop: Loop, transport: Transport) -> None:
-        self._loop = loop
+    def __init__(self, transport: Transport, client_name: str) -> None:
+        self._loop = transport.loop
+        self._client_name = client_name
         self._transport = transport
         self._extensions: OrderedDict[Entry, None] = OrderedDict()
         self._releases: OrderedDict[Entry, None] = OrderedDict()
@@ -91,26 +94,16 @@ class Keeper:
 
     def add(self, acquisition: Acquisition) -> None:
         """Acquires the lock, and keeps it until its state ends."""
-        entry = Entry(acquisition)
-        task = self._loop.spawn(self._acquire(entry))
+        entry = Entry(UnaryRequest(self._transport, acquisition.state, self._client_name, acquisition._headers))
 
-        def on_end() -> None:
-            task.cancel()
-            self._loop.call_soon(partial(self._on_end, entry))
-
-        entry.state.ended.add_done_callback(on_end)
-
-    def close(self) -> None:
-        self._is_closed = True
-
-    async def _acquire(self, entry: Entry) -> None:
-        try:
-            await entry.acquisition.run(self._transport)
+        async def take(started: Stopwatch, limit: float, _persist: object) -> None:
+            await entry.acquire.run(started, limit)
             self._schedule(entry)
-        except HoldfastError as error:
-            entry.state.end(error)
-        except Exception as error:
-            entry.state.end(HoldfastError(f"client failure: {error!r}"))
+
+        acquisition.start(self._transport, take, partial(self._on_end, entry))
+
+    async def close(self) -> None:
+        self._is_closed = True
 
     def _schedule(self, entry: Entry) -> None:
         """Plans the next extension. Rounding its time puts many locks into one batch."""
@@ -123,44 +116,21 @@ class Keeper:
             self._loop.set_timer(entry, delay, partial(self._enqueue, entry), resolution)
 
     def _on_end(self, entry: Entry) -> None:
-        """Turns the entry into a release. A lost lease is released at its deadline, or when it is given up."""
-        if isinstance(entry.request, pb.ReleaseRequest):
-            return
+        """Turns the entry into a release."""
         entry.failures, entry.tried = 0, None
         self._extensions.pop(entry, None)
-        error = entry.state.ended.result().error
-        is_lost = isinstance(error, LeaseLostError) and error.how not in ("released", "closed")
-        entry.request = pb.ReleaseRequest(**entry.acquisition.identity, lost=is_lost and entry.state.is_granted)
+        entry.request = pb.ReleaseRequest(**entry.acquire.identity, lost=entry.state.counts_as_lost)
         self._loop.clear_timer(entry)
-        state, release = entry.state, partial(self._release, entry)
-        if not entry.acquisition.needs_release:
-            self._finish(entry)
-        elif not state.was_lost or not state.is_granted:
-            release()
+        if entry.acquire.needs_release:
+            release_when_due(self._loop, entry.state, partial(self._release, entry))
         else:
-            state.given_up.add_done_callback(partial(self._loop.call_soon, release))
-            # An abandoned lock may still be in use by a daemon thread at exit, so no timer releases it.
-            if not state.is_abandoned:
-                # The margin is the application's time to stop before another client can get the lock.
-                self._loop.set_timer(entry, state.margin, partial(self._release_at_deadline, entry))
-            # Reported here, because an interrupted thread of the application could keep a lock of `logging` forever.
-            warn(state.ended.result().error)
-
-    def _release_at_deadline(self, entry: Entry) -> None:
-        """A server can report a loss early, while the holder is in a step that fitted `remaining`."""
-        release = partial(self._release, entry)
-        self._loop.set_timer(entry, entry.state.time_to_deadline, release)
-        entry.state.closed.add_done_callback(partial(self._loop.call_soon, release))
+            self._finish(entry)
 
     def _release(self, entry: Entry) -> None:
-        # The next holder must see the effect of `last_call`, such as the recorded outcome of `once`.
-        if (call := entry.state.last_call) and not call.done():
-            call.add_done_callback(partial(self._loop.call_soon, partial(self._release, entry)))
-        elif entry.is_superseded:
+        if entry.is_superseded:
             self._finish(entry)
-        elif not entry.releasing_since:
+        else:
             entry.releasing_since = Stopwatch()
-            self._loop.clear_timer(entry)
             self._enqueue(entry)
 
     def _finish(self, entry: Entry) -> None:
@@ -173,10 +143,7 @@ class Keeper:
     def _enqueue(self, entry: Entry) -> None:
         if entry.releasing_since:
             self._releases[entry] = None
-        elif entry.state.is_work_blocked and entry.state.remaining() > 0:
-            # Work whose event loop is stuck must not keep its lease, so the extension is put off.
-            blocked_for = entry.state.blocked_for()
-            entry.state.last_failure = HoldfastError(f"the event loop was blocked for {blocked_for:.1f} s")
+        elif entry.state.postpones_extension():
             self._loop.set_timer(entry, MIN_INTERVAL, partial(self._enqueue, entry))
         elif (remaining := entry.state.remaining()) > 0:
             self._extensions[entry] = None
@@ -296,10 +263,10 @@ class Keeper:
     async def _call(self, route: int, requests: list[Any], timeout: float) -> list[Any]:
         """Returns a response or an error for each request."""
         if len(requests) == 1:
-            return [await self._transport.send(route, requests[0], timeout, is_urgent=True)]
+            return [await self._transport.send(route, requests[0], timeout)]
         field = "extensions" if isinstance(requests[0], pb.ExtendRequest) else "releases"
         fields: dict[str, Any] = {field: requests}
-        response = await self._transport.send(route, pb.BatchLocksRequest(**fields), timeout, is_urgent=True)
+        response = await self._transport.send(route, pb.BatchLocksRequest(**fields), timeout)
         address = self._transport.address_of(route)
         if len(results := getattr(response, field)) != len(requests):
             raise unavailable(address, "the answer does not match the batch")

@@ -42,14 +42,16 @@ def time_limit(option: str, duration: Duration) -> float:
 
 
 class Stopwatch:
+    __slots__ = ("_wall", "monotonic")
+
     def __init__(self) -> None:
-        self._monotonic, self._wall = monotonic(), wall()
+        self.monotonic, self._wall = monotonic(), wall()
 
     @property
     def elapsed(self) -> float:
-        by_monotonic, by_wall = monotonic() - self._monotonic, wall() - self._wall
+        by_monotonic, by_wall = monotonic() - self.monotonic, wall() - self._wall
         return by_wall if by_wall > by_monotonic else by_monotonic
 
     def until(self, later: Stopwatch) -> float:
         """Returns the seconds between the starts of two stopwatches."""
-        return max(later._monotonic - self._monotonic, later._wall - self._wall)
+        return max(later.monotonic - self.monotonic, later._wall - self._wall)

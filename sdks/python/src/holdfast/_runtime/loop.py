@@ -26,6 +26,8 @@ log = logging.getLogger("holdfast")
 # Timers stand still during a suspend, so the loop reads the clocks at least this often.
 POLL_INTERVAL = 0.25
 TIMER_RESOLUTION = 2**-7
+# For timers that are usually stopped before they are due.
+COARSE_RESOLUTION = 2**-2
 
 
 def warn(problem: object) -> None:
@@ -157,6 +159,25 @@ class Loop:
             action()
         except Exception:
             log.exception("client failure")
+
+
+class Timer:
+    """At most one planned action."""
+
+    __slots__ = ("_loop",)
+
+    def __init__(self, loop: Loop) -> None:
+        self._loop = loop
+
+    @property
+    def is_set(self) -> bool:
+        return self in self._loop._time_of
+
+    def set(self, delay: float, action: Action, resolution: float = TIMER_RESOLUTION) -> None:
+        self._loop.set_timer(self, delay, action, resolution)
+
+    def stop(self) -> None:
+        self._loop.clear_timer(self)
 
 
 class Task[T]:

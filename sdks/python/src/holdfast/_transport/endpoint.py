@@ -61,8 +61,6 @@ class Call:
     request: Any
     timeout: float
     headers: dict[str, str]
-    # Extensions and releases never share a connection with calls that can wait.
-    is_urgent: bool
     on_response: Callable[[Any], None] | None
 
 

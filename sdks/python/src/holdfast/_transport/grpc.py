@@ -6,7 +6,7 @@ import itertools
 import os
 import socket
 from collections import Counter
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -28,29 +28,35 @@ ADDRESSES_LIFETIME = 300.0
 PROXY_VARIABLES = ("grpc_proxy", "https_proxy", "http_proxy")
 
 
-class Connection:
-    """One gRPC channel with its own socket."""
+def open_channel(endpoint: GrpcEndpoint, host: Host, more_options: Sequence[tuple[str, int]] = ()) -> Any:
+    """Returns a channel with its own socket, which tries the host's addresses in their order."""
+    address, tls = endpoint.address, endpoint.tls
+    options = [
+        ("grpc.use_local_subchannel_pool", 1),
+        ("grpc.enable_http_proxy", int(endpoint.uses_proxy)),
+        ("grpc.primary_user_agent", USER_AGENT),
+        *more_options,
+    ]
+    verified_name = tls and tls.server_name
+    if len(resolved := host.addresses) > 1:
+        # Given the name, gRPC would return to the first address that accepts connections, even if it cannot serve.
+        options.append(("grpc.default_authority", verified_name or f"{host.name}:{host.port}"))
+        verified_name, address = verified_name or host.name, _target_of(resolved)
+    if tls and verified_name:
+        options.append(("grpc.ssl_target_name_override", verified_name))
+    # Monitoring agents wrap both factories to add interceptors, which can block the loop that extends all leases
+    # until a call ends, return a stream that cannot be cancelled, or record each of its messages.
+    if tls is None:
+        return inspect.unwrap(grpc.insecure_channel)(address, options)
+    files = [path and Path(path).read_bytes() for path in (tls.ca, tls.key, tls.cert)]
+    return inspect.unwrap(grpc.secure_channel)(address, grpc.ssl_channel_credentials(*files), options)
 
-    def __init__(self, address: str, tls: Tls | None, host: Host, uses_proxy: bool) -> None:
-        options = [
-            ("grpc.use_local_subchannel_pool", 1),
-            ("grpc.enable_http_proxy", int(uses_proxy)),
-            ("grpc.primary_user_agent", USER_AGENT),
-        ]
-        verified_name = tls and tls.server_name
-        if len(resolved := host.addresses) > 1:
-            # Given the name, gRPC would return to the first address that accepts connections, even if it cannot serve.
-            options.append(("grpc.default_authority", verified_name or f"{host.name}:{host.port}"))
-            verified_name, address = verified_name or host.name, _target_of(resolved)
-        if tls and verified_name:
-            options.append(("grpc.ssl_target_name_override", verified_name))
-        # Monitoring agents wrap both factories to add interceptors, which can block the loop that extends all leases
-        # until a call ends, or return a stream that cannot be cancelled.
-        if tls is None:
-            self.channel = inspect.unwrap(grpc.insecure_channel)(address, options)
-        else:
-            files = [path and Path(path).read_bytes() for path in (tls.ca, tls.key, tls.cert)]
-            self.channel = inspect.unwrap(grpc.secure_channel)(address, grpc.ssl_channel_credentials(*files), options)
+
+class Connection:
+    """One channel, and the number of its open calls."""
+
+    def __init__(self, channel: Any) -> None:
+        self.channel = channel
         self.calls = 0
         self._methods: dict[str, Any] = {}
 
@@ -72,15 +78,15 @@ class GrpcEndpoint:
         is_unix = address.startswith("unix:")
         self.host = Host(name.strip("[]"), 0 if is_unix else int(port))
         has_proxy = any(map(os.environ.get, PROXY_VARIABLES))
-        self._uses_proxy = has_proxy and not is_unix and not is_direct(name, self.host.port, is_grpc=True)
+        self.uses_proxy = has_proxy and not is_unix and not is_direct(name, self.host.port, is_grpc=True)
         # This client looks up only host names: no socket path, no IP address, and no name that a proxy resolves.
-        self._resolves = not (is_unix or self._uses_proxy or name.startswith("[") or name.replace(".", "").isdigit())
+        self.resolves = not (is_unix or self.uses_proxy or name.startswith("[") or name.replace(".", "").isdigit())
         # The lookup that precedes new connections.
         self._lookup: Future[None] | None = None
         self._looked_up = Stopwatch()
         self._loop = loop
-        self._address = address
-        self._tls = tls
+        self.address = address
+        self.tls = tls
         # The connection and the number of open calls of each lane. `_start` assigns calls to lanes.
         self._connections: dict[int, Connection] = {}
         self._load: Counter[int] = Counter()
@@ -88,7 +94,7 @@ class GrpcEndpoint:
     def start(self, call: Call) -> tuple[Future[Any], Callable[[], None]]:
         if len(self.host.addresses) > 1 and self._looked_up.elapsed > ADDRESSES_LIFETIME:
             self._retire_connections()
-        if self._resolves and not self._lookup:
+        if self.resolves and not self._lookup:
             lookup: Future[None] = Future()
             OwnThread(target=self._look_up, args=[lookup], name="holdfast-dns", daemon=True).start()
             self._lookup, self._looked_up = lookup, Stopwatch()
@@ -109,17 +115,16 @@ class GrpcEndpoint:
         try:
             end = self._start(call, response)
         except Exception as error:
-            return response.set_exception(unavailable(self._address, error))
+            return response.set_exception(unavailable(self.address, error))
         try:
             await wait(None)
         finally:
             end()
 
     def _start(self, call: Call, response: Future[Any]) -> Callable[[], None]:
-        # Lane 0 is reserved for extensions and releases. Any other call takes the first lane that has room.
-        lane = 0 if call.is_urgent else next(n for n in itertools.count(1) if self._load[n] < CALLS_PER_CONNECTION)
+        lane = next(n for n in itertools.count() if self._load[n] < CALLS_PER_CONNECTION)
         if lane not in self._connections:
-            self._connections[lane] = Connection(self._address, self._tls, self.host, self._uses_proxy)
+            self._connections[lane] = Connection(open_channel(self, self.host))
         connection = self._connections[lane]
         rpc = connection.start(call)
 
@@ -129,9 +134,9 @@ class GrpcEndpoint:
                     return response.set_result(rpc.result())
                 for message in rpc:
                     call.on_response(message)
-                response.set_exception(unavailable(self._address, "the stream ended"))
+                response.set_exception(unavailable(self.address, "the stream ended"))
             except grpc.RpcError as failure:
-                response.set_exception(self._translate(failure))
+                response.set_exception(to_error(self.address, failure))
             except grpc.FutureCancelledError:
                 pass
 
@@ -163,16 +168,19 @@ class GrpcEndpoint:
             if (connection := self._connections.popitem()[1]).calls == 0:
                 connection.channel.close()
 
-    def _translate(self, failure: Any) -> HoldfastError:
-        def details() -> Iterator[tuple[str, bytes]]:
-            status = dict(failure.trailing_metadata() or ()).get("grpc-status-details-bin", b"")
-            yield from ((detail.type_url, detail.value) for detail in Status.FromString(status).details)
 
-        message = failure.details() or ""
-        # This stays an outage, because a proxy that is not ready can also answer with HTTP/1.1.
-        if "Trying to connect an http1.x server" in message:
-            message = f"wrong port: use the server's --listen port, or an http:// URL for its HTTP port ({message})"
-        return translate(self._address, failure.code().name, message, details())
+def to_error(address: str, failure: Any) -> HoldfastError:
+    """Converts a `grpc.RpcError`."""
+
+    def details() -> Iterator[tuple[str, bytes]]:
+        status = dict(failure.trailing_metadata() or ()).get("grpc-status-details-bin", b"")
+        yield from ((detail.type_url, detail.value) for detail in Status.FromString(status).details)
+
+    message = failure.details() or ""
+    # This stays an outage, because a proxy that is not ready can also answer with HTTP/1.1.
+    if "Trying to connect an http1.x server" in message:
+        message = f"wrong port: use the server's --listen port, or an http:// URL for its HTTP port ({message})"
+    return translate(address, failure.code().name, message, details())
 
 
 def _target_of(addresses: list[Address]) -> str:

@@ -42,12 +42,16 @@ class Servers:
             raise ValueError("invalid servers: tls is set, so an HTTP address must begin with https://")
         if token is not None and tls is None and is_exposed(self.addresses):
             raise ValueError("token without TLS: use https:// or tls=True, or tls=False to send it in plain text")
-        self.uses_http = any(map(_is_http, self.addresses))
         self._tls = Tls() if tls is True else tls or None
         self._token = token
         # Validates a fixed token now, not at the first call.
         if not callable(token):
             self.credentials()
+
+    @property
+    def has_session(self) -> bool:
+        """Whether locks use the session stream. Under green threads, an open stream would block the whole process."""
+        return not any(map(_is_http, self.addresses)) and not thread_library()
 
     def connect(self, loop: Loop) -> list[Endpoint]:
         """Creates an endpoint for each address. None of them opens a socket before its first call."""

@@ -4,7 +4,7 @@ import contextlib
 import os
 import random
 from collections.abc import Callable
-from typing import Any
+from typing import TYPE_CHECKING, Any, cast
 from weakref import WeakValueDictionary
 
 from google.protobuf.empty_pb2 import Empty
@@ -17,13 +17,15 @@ from ..v1 import lock_service_pb2 as pb
 from .endpoint import SERVING, Call, unavailable
 from .servers import Servers
 
+if TYPE_CHECKING:
+    from .session_call import Dialer
+
 CALL_TIMEOUT = 3.0
 RETURN_INTERVAL = 5.0
 TOKEN_PAUSE = 0.25
 SHORT_CALLS = 32
 # Over HTTP, each call takes a socket and a thread.
 WAITING_HTTP_CALLS = 512
-WAITING_GRPC_CALLS = 800
 
 
 class Transport:
@@ -34,7 +36,7 @@ class Transport:
         self.addresses = servers.addresses
         # Counts the moves to the next address, and so selects the current one.
         self.route: int = 0
-        self.waiting_calls = Turnstile(loop, _waiting_http_calls() if servers.uses_http else WAITING_GRPC_CALLS)
+        self.waiting_calls = Turnstile(loop, _waiting_http_calls())
         # The local queue of each lock that has waiters.
         self.queues: WeakValueDictionary[bytes, Turnstile] = WeakValueDictionary()
         # Jobs declare their schedules one at a time, and so cannot crowd out the calls of their ticks.
@@ -49,6 +51,12 @@ class Transport:
         """The number of failures after which every address of every server has had a try."""
         return sum(len(endpoint.host.addresses) or 1 for endpoint in self._endpoints) + 2
 
+    def dialer(self) -> Dialer:
+        """Returns what connects a session. All addresses must be for gRPC."""
+        from .session_call import Dialer
+
+        return Dialer(self.loop, cast(Any, self._endpoints), self._read_credentials)
+
     async def call(
         self,
         request: Callable[[], Any],
@@ -62,7 +70,7 @@ class Transport:
         """Repeats a call after transient failures: until every server has had a try, then while `persist()` is true.
 
         `request` is called just before each try. A call that `is_waiting` must have a ticket of `waiting_calls`.
-        A refused token, which may be in the middle of its rotation, is tried again for `token_wait` seconds.
+        A refused token may be in the middle of its rotation. It is reloaded once, and then for `token_wait` seconds.
         """
         failures = 0
         refused: Stopwatch | None = None
@@ -90,26 +98,19 @@ class Transport:
                 pause = backoff(failures, timeout() / 4)
                 await sleep(max(pause, min(error.retry_after, timeout())) if error.reason == "LIMIT_REACHED" else pause)
             except HoldfastError as error:
-                refused = refused or Stopwatch()
-                if error.reason != "UNAUTHENTICATED" or refused.elapsed >= token_wait or not persist():
+                if error.reason != "UNAUTHENTICATED" or (refused and not (refused.elapsed < token_wait and persist())):
                     raise
-                self.avoid(route)
-                await sleep(TOKEN_PAUSE)
+                if refused:
+                    self.avoid(route)
+                    await sleep(TOKEN_PAUSE)
+                refused = refused or Stopwatch()
 
-    async def send(
-        self,
-        route: int,
-        request: Any,
-        timeout: float,
-        *,
-        headers: dict[str, str] | None = None,
-        is_urgent: bool = False,
-    ) -> Any:
+    async def send(self, route: int, request: Any, timeout: float, *, headers: dict[str, str] | None = None) -> Any:
         """Makes one try."""
         if self._servers.prefer_first and self._last_check.elapsed > RETURN_INTERVAL:
             self._last_check = Stopwatch()
             self.loop.spawn(self._return_from(self.route))
-        response, end = self.start(route, Call(request, timeout, dict(headers or {}), is_urgent, None))
+        response, end = self.start(route, Call(request, timeout, dict(headers or {}), None))
         try:
             if not await wait(response, timeout):
                 raise unavailable(self.address_of(route), f"no answer within {timeout:.1f} s")
@@ -121,10 +122,7 @@ class Transport:
 
     def start(self, route: int, call: Call) -> tuple[Future[Any], Callable[[], None]]:
         """Adds the credentials to a call, and starts it as `Endpoint.start` does."""
-        try:
-            call.headers.update(self._servers.credentials())
-        except Exception as error:
-            raise UnavailableError(f"credentials unavailable: {type(error).__name__} while reading them") from error
+        call.headers.update(self._read_credentials())
         try:
             return self._endpoints[route % len(self._endpoints)].start(call)
         except (OSError, RuntimeError) as error:
@@ -152,17 +150,26 @@ class Transport:
         for endpoint in self._endpoints:
             endpoint.reconnect()
 
-    async def _return_from(self, route: int) -> None:
-        """Sends later calls to the first earlier address that is ready. A silent one delays only this task."""
-        count = len(self._endpoints)
-        for index in range(route % count):
+    async def find_ready(self, count: int) -> int | None:
+        """Returns the index of the first ready server among the first `count`. A silent one delays only this task."""
+        for index in range(count):
             with contextlib.suppress(HoldfastError):
                 # An `Empty` request stands for the health check.
                 if await self.send(index, Empty(), CALL_TIMEOUT) == SERVING:
-                    if route == self.route:
-                        self.return_to(index)
-                    return
+                    return index
             self._endpoints[index].reconnect()
+        return None
+
+    async def _return_from(self, route: int) -> None:
+        """Sends later calls to the first earlier address that is ready."""
+        if (index := await self.find_ready(route % len(self._endpoints))) is not None and route == self.route:
+            self.return_to(index)
+
+    def _read_credentials(self) -> dict[str, str]:
+        try:
+            return self._servers.credentials()
+        except Exception as error:
+            raise UnavailableError(f"credentials unavailable: {type(error).__name__} while reading them") from error
 
     async def _queue(self, turn: Future[None]) -> None:
         """Waits for as long as the calls ahead are answered."""

@@ -67,7 +67,7 @@ class Feed:
                 news.set_result(None)
 
     async def _run(self, transport: Transport) -> None:
-        failures = 0
+        failures, was_refused = 0, False
         while True:
             route = transport.route
             try:
@@ -78,9 +78,11 @@ class Feed:
                     self._state.begin()
                 if was_current:
                     failures, self._stale_since = 0, Stopwatch()
-                # A token that has expired during the call may have been renewed.
-                if not isinstance(error, UnavailableError) and not (was_current and error.reason == "UNAUTHENTICATED"):
+                # The token may have expired or been rotated, and the next call reloads it.
+                is_refused = error.reason == "UNAUTHENTICATED"
+                if not isinstance(error, UnavailableError) and not (is_refused and (was_current or not was_refused)):
                     raise
+                was_refused = is_refused
                 if self._stale_since.elapsed >= self._resync_timeout:
                     raise UnavailableError(f"watch out of date: {error}; discard its state and watch again") from error
                 failures += 1
@@ -99,7 +101,7 @@ class Feed:
                     self._announce()
 
         self._heard, self._silence = Stopwatch(), FIRST_RESPONSE_TIMEOUT
-        self._call = call = Call(self._request, FIRST_RESPONSE_TIMEOUT, {}, False, on_response)
+        self._call = call = Call(self._request, FIRST_RESPONSE_TIMEOUT, {}, on_response)
         failure, end = transport.start(route, call)
         try:
             while not await wait(failure, self._silence - self._heard.elapsed):
