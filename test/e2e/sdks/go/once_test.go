@@ -7,6 +7,7 @@ import (
 	"math"
 	"strings"
 	"testing"
+	"time"
 
 	"holdfast"
 )
@@ -40,7 +41,26 @@ func ignoresASequencer(t *testing.T) {
 	expect(t, err, holdfast.ErrKeyReused)
 }
 
+func keepsARecordForItsOwnPeriod(t *testing.T) {
+	client, patience := connect(t, holdfast.Config{}), within(t, time.Minute)
+	isReplayed := func(keep time.Duration) bool {
+		intent := holdfast.Intent[int]{Key: fmt.Sprint("kept/", keep), Keep: keep}
+		answer, err := holdfast.Once(patience, client, intent, func(*holdfast.Lease) (int, error) { return 1, nil })
+		expect(t, err, nil)
+		return answer.Replayed
+	}
+	isReplayed(holdfast.Forever)
+	isReplayed(time.Second)
+	for isReplayed(time.Second) {
+		time.Sleep(100 * time.Millisecond)
+	}
+	if !isReplayed(holdfast.Forever) {
+		t.Fatal("the lasting record has expired")
+	}
+}
+
 func TestOnce(t *testing.T) {
+	t.Run("keep", keepsARecordForItsOwnPeriod)
 	t.Run("sequencer", ignoresASequencer)
 	t.Run("warnings", warnsOfWhatItCannotRecord)
 	client := connect(t, holdfast.Config{})
