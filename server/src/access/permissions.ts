@@ -155,11 +155,13 @@ function parseLimitRule([who = '', , text, ...rest]: readonly string[]): LimitRu
 function parseRules([who = '', what = '', where, ...rest]: readonly string[]): readonly Rule[] {
   if (where === undefined || rest.length > 0) throw new RuleSyntaxError(`is not made of three words: ${RULE_FORM}`);
   const rule = { identity: parseIdentity(who), verbs: new Set(parsePermissionList(what)), ...parseNameRange(where) };
-  if (!what.toLowerCase().split(',').includes(SCHEDULE) || rule.name === '') return [rule];
+  if (!what.toLowerCase().split(',').includes(SCHEDULE) || rule.namespace === undefined) return [rule];
   // A job uses its own lock, the locks of its ticks, and their records. A prefix of its name covers the first two.
   const records = intentName(jobKey(rule.name));
-  const prefixes = rule.isPrefix ? [records.slice(0, -1)] : [`${rule.name}/tick/`, records];
-  return [rule, ...prefixes.map((name) => ({ ...rule, name, isPrefix: true }))];
+  const ticks = rule.isPrefix ? [] : [{ ...rule, name: `${rule.name}/tick/`, isPrefix: true }];
+  // Listing the records shows the time of a tick to rerun.
+  const verbs = new Set<Permission>([...rule.verbs, 'inspect']);
+  return [rule, ...ticks, { ...rule, verbs, name: rule.isPrefix ? records.slice(0, -1) : records, isPrefix: true }];
 }
 
 function parseIdentity(who: string): string | undefined {

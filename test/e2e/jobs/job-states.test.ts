@@ -223,7 +223,7 @@ describe('the states of jobs on the embedded store', () => {
     expect([code, stdout.includes('no recorded ticks')], stderr).to.deep.equal([0, true]);
   });
 
-  it("need the job's own permission to declare, inspect to list or diagnose, and admin to retire", async () => {
+  it("need the job's own permission to declare, that or inspect to list or diagnose, and admin to retire", async () => {
     const [tokens, permissions] = [join(folder.path, 'tokens'), join(folder.path, 'permissions')];
     const users = { app: randomUUID(), viewer: randomUUID(), operator: randomUUID() };
     const lines = Object.entries(users).map(([name, token]) => `${name} sha256:${hash('sha256', token)}\n`);
@@ -246,6 +246,10 @@ describe('the states of jobs on the embedded store', () => {
         const flags = ['--at', 'now', '--within', '1h', '--since', '2026-01-01', '--access-token', users.app];
         expect((await holdfast(server, 'tick', name, ...flags, '--', 'false')).code).to.equal(1);
       }
+      const listAsApp = (name: string): Promise<CommandRun> =>
+        holdfast(server, 'jobs', name, '--access-token', users.app);
+      expect((await listAsApp('billing')).stdout).to.match(/failed: the command exited with 1.*^billing +failed/ms);
+      expect((await listAsApp('foreign')).code).to.equal(77);
       const doctor = await holdfast(server, 'doctor', '--json', '--access-token', users.viewer);
       const findings = JSON.parse(doctor.stdout).map(
         ({ cause, subject }: Record<string, string>) => `${subject} ${cause}`,

@@ -42,7 +42,11 @@ describe('The permissions file', () => {
     ]);
     expect(rulesOf('app Schedule shop/mail/*')).to.deep.equal([
       'app acquire shop/mail/*',
-      'app acquire shop/intent:holdfast-job/mail/*',
+      'app acquire,inspect shop/intent:holdfast-job/mail/*',
+    ]);
+    expect(rulesOf('app schedule shop/*')).to.deep.equal([
+      'app acquire shop/*',
+      'app acquire,inspect shop/intent:holdfast-job/*',
     ]);
     expect(rulesOf('app schedule *')).to.deep.equal(['app acquire *']);
   });
