@@ -273,7 +273,7 @@ describe('a partition worker', () => {
     });
     afterEach(() => mock.restoreAll());
 
-    it('starts with a new count only when the functions of the old count have returned, and says why once', async () => {
+    it('starts with a new count only when the functions of the old count have returned', async () => {
       const returned = new AbortController();
       let stops = 0;
       const old = await start(4, () => {
