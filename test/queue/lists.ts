@@ -45,7 +45,7 @@ const INTEGRATION: readonly Part[] = [
   }),
   part('e2e/sdks/record-faults', { needs: 'sdks' }),
   part('e2e/sdks/transactional-once', {
-    titles: /in Python through PgBouncer|in Java through PgBouncer/,
+    titles: /in Python through PgBouncer|in Go through PgBouncer|in Java through PgBouncer/,
     needs: 'sdks',
   }),
   part('e2e/sdks/{go-modules,python}', {
