@@ -10,6 +10,9 @@ const RETRY_MS = 2_000;
 /** Data counts as stale when its refresh takes this much longer than twice the previous load. */
 const OVERDUE_MS = 3_000;
 
+/** Clears each mounted panel. A token that one call finds withdrawn must hide the data of slower panels too. */
+const signOutListeners = new Set<(error: ApiError) => void>();
+
 export interface Live<T> {
   /** `undefined` until the first load, and after access was denied. */
   readonly data: T | undefined;
@@ -53,6 +56,7 @@ export function useLive<T>(
     } catch (thrown) {
       const error = toApiError(thrown);
       if (!signal.aborted) setSnapshot((last) => ({ ...(last.key === key && !error.isDenied ? last : empty), error }));
+      if (error.code === 'unauthenticated') for (const clear of signOutListeners) clear(error);
       // Repeating a refused call would only fill the server's log.
       return error.isDenied ? MAX_PAUSE_MS : RETRY_MS;
     }
@@ -62,7 +66,12 @@ export function useLive<T>(
     void (async (): Promise<void> => {
       while (!stop.signal.aborted) await sleep(document.hidden ? DEFAULT_INTERVAL_MS : await poll(stop.signal));
     })();
-    return () => stop.abort();
+    const clear = (error: ApiError): void => setSnapshot({ ...empty, error });
+    signOutListeners.add(clear);
+    return () => {
+      stop.abort();
+      signOutListeners.delete(clear);
+    };
   }, [key, cause, refreshes]);
   const shown = snapshot.key === key ? snapshot : empty;
   const staleAtMs = shown.cause === cause ? shown.staleAtMs : 0;

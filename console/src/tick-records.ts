@@ -4,11 +4,11 @@ import { firstRows } from './live.js';
 import type { Intent, Job } from './wire.js';
 
 const PREFIX = 'holdfast-job/';
-const TICK_KEY = /^holdfast-job\/[^@]+@(\d{13})$/;
+const TICK_KEY = /^holdfast-job\/([^@]+)@(\d{13})$/;
 const LAST_TICK_MS = 9_999_999_999_999;
 const ROWS = 20;
 
-export type Run = Intent & { readonly atMs: number };
+export type Run = Intent & { readonly jobName: string; readonly atMs: number };
 
 /** A job with one of its ticks. A tick without a `run` was missed, and a job without `atMs` has no record. */
 export interface JobRow {
@@ -67,8 +67,9 @@ export async function loadTicks(
 }
 
 export function runOf(intent: Intent): Run | undefined {
-  const [, inverted] = TICK_KEY.exec(intent.key ?? '') ?? [];
-  return inverted === undefined ? undefined : { ...intent, atMs: LAST_TICK_MS - Number(inverted) };
+  const [, job = '', inverted] = TICK_KEY.exec(intent.key ?? '') ?? [];
+  const jobName = job.replace(/%25|%40/g, decodeURIComponent);
+  return inverted === undefined ? undefined : { ...intent, jobName, atMs: LAST_TICK_MS - Number(inverted) };
 }
 
 /** Reads a failed run again, because listings have no error messages. */

@@ -6,7 +6,8 @@ import type { Contended, Lease, Waiter } from './wire.js';
 
 export const NODE_HEIGHT = 32;
 const MAX_LABEL = 32;
-const CHARACTER_WIDTH = 7.4;
+/** The font of `.node text`. Text is measured, because scripts such as Japanese are wider than Latin. */
+const FONT = '12px ui-monospace, monospace';
 const NODE_PADDING = 24;
 
 export interface GraphNode {
@@ -100,8 +101,10 @@ export function drawGraph({ edges, nodes }: WaitGraph): Drawing {
     nodes.map(({ label }) => label),
     MAX_LABEL,
   );
+  const ruler = new OffscreenCanvas(0, 0).getContext('2d') as OffscreenCanvasRenderingContext2D;
+  ruler.font = FONT;
   for (const [index, text] of texts.entries()) {
-    graph.setNode(String(index), { width: text.length * CHARACTER_WIDTH + NODE_PADDING, height: NODE_HEIGHT });
+    graph.setNode(String(index), { width: ruler.measureText(text).width + NODE_PADDING, height: NODE_HEIGHT });
   }
   for (const edge of edges) graph.setEdge(...ends(edge), {});
   layout(graph);

@@ -1,4 +1,5 @@
-// Pure code that the client and the server share. It is neither protocol nor public API, and is here because this is
-// the only package on which both depend.
+// Pure code that the client, the server and the console share. It is neither protocol nor public API, and is here because this is
+// the only package on which all depend.
+export { commandText, rerunText, shellWord } from './command-text.js';
 export { DeadlineHeap, type HeapEntry } from './deadline-heap.js';
 export { IdTable } from './id-table.js';

@@ -1,11 +1,11 @@
 import { constants } from 'node:os';
+import { commandText, shellWord } from '@holdfast/protocol/internal';
 import { isLocalTarget } from '../arguments/targets.js';
 import { HoldfastError } from '../errors.js';
 import { DEFAULT_SERVER } from '../settings/environment.js';
 import { UsageError } from './args/usage-error.js';
 import { durationText } from './duration.js';
 import { EXIT, SIGNAL_BASE } from './exit-codes.js';
-import { shellWord } from './output/shell-word.js';
 import { OutputError } from './output/stdout.js';
 import type { TerminatingSignal } from './run/signal-trap.js';
 
@@ -72,7 +72,7 @@ function remedyOf(servers: readonly string[]): string {
   const [server] = servers;
   if (server === DEFAULT_SERVER) return 'start one with: holdfast-server (in a checkout: make run)';
   if (servers.length === 1 && server !== undefined && isLocalTarget(server)) {
-    return `start one with: holdfast-server --listen ${server}`;
+    return `start one with: holdfast-server --listen ${shellWord(server)}`;
   }
   return 'check --server and HOLDFAST_SERVER, and that the server can be reached from here';
 }
@@ -111,7 +111,7 @@ const TOO_LONG: Readonly<Record<string, string>> = {
 };
 
 /** Turns any error into the message and exit code of the CLI. Library option names in it become flag names. */
-export function explain(error: unknown): Explanation {
+export function explain(error: unknown, namespace?: string): Explanation {
   if (error instanceof UsageError) return { code: 'USAGE', message: error.message, exitCode: EXIT.usage.code };
   if (error instanceof NoServerError) {
     return { code: 'UNAVAILABLE', message: error.message, exitCode: EXIT.unavailable.code };
@@ -123,12 +123,12 @@ export function explain(error: unknown): Explanation {
   if (error instanceof OutputError) {
     return { code: 'OUTPUT', message: error.message, exitCode: EXIT.outputFailed.code };
   }
-  if (error instanceof HoldfastError) return explainHoldfast(error);
+  if (error instanceof HoldfastError) return explainHoldfast(error, namespace);
   const message = error instanceof Error ? (error.stack ?? error.message) : String(error);
   return { code: 'DEFECT', message: `unexpected: ${message}; please report it`, exitCode: EXIT.defect.code };
 }
 
-function explainHoldfast(error: HoldfastError): Explanation {
+function explainHoldfast(error: HoldfastError, namespace: string | undefined): Explanation {
   const { code, message } = error;
   // `once` reports a wait that ended in an outage as work in progress.
   switch (error.reason === 'STORE_UNAVAILABLE' ? 'UNAVAILABLE' : code) {
@@ -153,7 +153,7 @@ function explainHoldfast(error: HoldfastError): Explanation {
     case 'IN_PROGRESS':
       return { code, message: `${message}; wait longer with --wait`, exitCode: EXIT.notAcquired.code };
     case 'OUTCOME_UNKNOWN':
-      return { code, message: unknownOutcome(error), exitCode: EXIT.outcomeUnknown.code };
+      return { code, message: unknownOutcome(error, namespace), exitCode: EXIT.outcomeUnknown.code };
     case 'DEADLOCK':
     case 'REFUSED':
     case 'KEY_REUSED':
@@ -171,12 +171,15 @@ function explainHoldfast(error: HoldfastError): Explanation {
 }
 
 /** Replaces the library's remedy by the command that settles the key. */
-function unknownOutcome({
-  message,
-  problem = message,
-  resource = 'KEY',
-}: HoldfastError & { problem?: string }): string {
-  return `${problem}; check the work, then run: holdfast intents settle ${shellWord(resource)} --done RESULT, or --not-done`;
+function unknownOutcome(error: HoldfastError & { problem?: string }, namespace: string | undefined): string {
+  return `${error.problem ?? error.message}; ${settleRemedy(error.resource ?? 'KEY', namespace)}`;
+}
+
+/** Tells the operator how to settle a key. */
+export function settleRemedy(key: string, namespace: string | undefined): string {
+  // A key that begins with a dash ends the command, and a copied comma would become part of it.
+  const end = key.startsWith('-') ? ';' : ',';
+  return `check the work, then run: ${commandText('intents settle', key, namespace, '--done RESULT')}${end} or --not-done`;
 }
 
 /** Returns the error's message with the flag in place of the library's field name. */

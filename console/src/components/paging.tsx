@@ -10,15 +10,19 @@ export interface Pages {
   readonly previous: () => void;
 }
 
-/** Tracks the position in a listing. A new `filter` returns to the first page. */
+/** Tracks the position in a listing in the browser's history, so that going back restores it. A new `filter` resets it. */
 export function usePages(filter: string): Pages {
-  const [state, setState] = useState({ filter, tokens: [] as readonly string[] });
-  const tokens = state.filter === filter ? state.tokens : [];
+  const [, render] = useState<unknown>();
+  const tokens: readonly string[] = history.state?.filter === filter ? history.state.tokens : [];
+  const show = (shown: readonly string[]): void => {
+    history.replaceState({ filter, tokens: shown }, '');
+    render(shown);
+  };
   return {
     token: tokens.at(-1) ?? '',
     number: tokens.length + 1,
-    next: (token) => setState({ filter, tokens: [...tokens, token] }),
-    previous: () => setState({ filter, tokens: tokens.slice(0, -1) }),
+    next: (token) => show([...tokens, token]),
+    previous: () => show(tokens.slice(0, -1)),
   };
 }
 

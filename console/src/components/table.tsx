@@ -64,6 +64,14 @@ export function Text({ value }: { readonly value: string | undefined }): JSX.Ele
   return <bdi>{parts.flatMap((part, index) => (index === 0 ? part || [] : [<wbr key={index} />, part]))}</bdi>;
 }
 
+export function JobLink({ name, namespace }: Readonly<Record<'name' | 'namespace', string | undefined>>): JSX.Element {
+  return (
+    <a href={link('jobs', { name, namespace })}>
+      <Text value={name} />
+    </a>
+  );
+}
+
 export function LockLink({
   of,
 }: {

@@ -1,9 +1,10 @@
 import type { JSX } from 'preact';
 import { call } from '../api.js';
 import { LivePanel } from '../components/live-panel.js';
-import { Badge, type Column, Table, Text, type Tone } from '../components/table.js';
+import { Badge, type Column, JobLink, Table, Text, type Tone } from '../components/table.js';
 import { isStale, type Live, useLive, useNow } from '../live.js';
-import type { Finding, ResponseOf } from '../wire.js';
+import type { ServiceStatus } from '../service-status.js';
+import type { Finding } from '../wire.js';
 
 /** A diagnosis opens new connections to the store from every replica, and reads every job. */
 const INTERVAL_MS = 30_000;
@@ -24,24 +25,32 @@ const COLUMNS: readonly Column<Finding>[] = [
   },
   {
     head: 'Subject',
-    cell: ({ subject, servers }) => <Text value={servers ? `${subject} at ${servers.join(', ')}` : subject} />,
+    cell: ({ namespace, subject, servers }) =>
+      namespace ? (
+        <>
+          job <JobLink name={subject?.slice('job '.length)} namespace={namespace} />
+        </>
+      ) : (
+        <Text value={servers ? `${subject} at ${servers.join(', ')}` : subject} />
+      ),
   },
   { head: 'Finding', cell: ({ finding }) => <Text value={finding} /> },
   { head: 'Remedy', cell: ({ remedy }) => <Text value={remedy} /> },
 ];
 
 interface FindingsProps {
-  /** The servers, which are polled more often. Absent for a caller that may inspect only some names. */
-  readonly status?: Live<ResponseOf<'AdminService/ListServers'>>;
+  /** The servers and nodes, which are polled more often. Absent for a caller that may inspect only some names. */
+  readonly status?: Live<ServiceStatus>;
   /** Omits the notes, except that there is no second server. */
   readonly onlyFailing?: boolean;
 }
 
 /** The findings of `holdfast doctor`. They are stale when `status` is, and from a change of it until the next check. */
 export function Findings({ onlyFailing = false, status }: FindingsProps): JSX.Element {
-  const { servers = [], unansweredServers } = status?.data ?? {};
+  const { servers = [], store, unansweredServers } = status?.data ?? {};
   const cause = JSON.stringify([
     servers.map(({ serverId, state }) => [serverId, state]),
+    store?.nodes?.map(({ full, state }) => [full, state]),
     unansweredServers,
     !status?.error,
   ]);

@@ -1,13 +1,12 @@
 import type { JSX } from 'preact';
-import { ApiError, call } from '../api.js';
 import { LivePanel } from '../components/live-panel.js';
 import { Badge, type Column, Table, Text, type Tone } from '../components/table.js';
 import { duration } from '../format.js';
 import { useLive } from '../live.js';
-import type { ResponseOf, Server, StoreNode } from '../wire.js';
+import { loadStatus, type StoreNodes } from '../service-status.js';
+import type { Server, StoreNode } from '../wire.js';
 import { Findings } from './findings.js';
 
-type Nodes = ResponseOf<'AdminService/ListNodes'>;
 type State = NonNullable<Server['state'] | StoreNode['state']>;
 
 const STATES: Readonly<Partial<Record<State, readonly [Tone, string]>>> = {
@@ -86,15 +85,12 @@ function nodeColumns(isQuorum: boolean): readonly Column<StoreNode>[] {
 
 /** The console page with the state of each server replica and store node, and the findings of `holdfast doctor`. */
 export function HealthView(): JSX.Element {
-  const status = useLive('', async (signal) => {
-    const [servers, nodes] = await Promise.all([call('AdminService/ListServers', {}, signal), listNodes(signal)]);
-    return { ...servers, nodes };
-  });
+  const status = useLive('', loadStatus);
   return (
     <>
       <h1>Health</h1>
       <LivePanel live={status}>
-        {({ nodes, servers, unansweredServers }) => (
+        {({ servers, store, unansweredServers }) => (
           <>
             <h2>Replicas</h2>
             {unansweredServers?.includes('*') && (
@@ -107,7 +103,7 @@ export function HealthView(): JSX.Element {
               keyOf={({ serverId = '' }) => serverId}
               empty=""
             />
-            <Store store={nodes} />
+            <Store store={store} />
           </>
         )}
       </LivePanel>
@@ -116,16 +112,7 @@ export function HealthView(): JSX.Element {
   );
 }
 
-async function listNodes(signal: AbortSignal): Promise<Nodes> {
-  try {
-    return await call('AdminService/ListNodes', {}, signal);
-  } catch (error) {
-    if (error instanceof ApiError && error.code === 'unimplemented') return {};
-    throw error;
-  }
-}
-
-function Store({ store }: { readonly store: Nodes }): JSX.Element {
+function Store({ store }: { readonly store: StoreNodes }): JSX.Element {
   const isQuorum = (store.nodes?.length ?? 0) > 1;
   const label = isQuorum ? 'Store nodes' : 'Store';
   return (
@@ -148,7 +135,7 @@ function Store({ store }: { readonly store: Nodes }): JSX.Element {
   );
 }
 
-function Quorum({ store: { nodes = [], quorum = 0 } }: { readonly store: Nodes }): JSX.Element {
+function Quorum({ store: { nodes = [], quorum = 0 } }: { readonly store: StoreNodes }): JSX.Element {
   const voting = nodes.filter(({ full, state }) => state === 'STATE_ADMITTED' && !full).length;
   return (
     <p>

@@ -5,16 +5,23 @@ import { Dialog } from '../components/dialog.js';
 import { LivePanel } from '../components/live-panel.js';
 import { Outcome } from '../components/outcome.js';
 import { Filters, Pager, usePages } from '../components/paging.js';
-import { Badge, type Column, Table, Text } from '../components/table.js';
-import { age, visible } from '../format.js';
+import { Badge, type Column, JobLink, Table, Text } from '../components/table.js';
+import { age, time, visible } from '../format.js';
 import { firstRows, useLive } from '../live.js';
 import { link, type Route } from '../route.js';
 import { settle, type Verdict } from '../settle.js';
-import { runOf } from '../tick-records.js';
+import { type Run, runOf } from '../tick-records.js';
 import type { Intent, ResponseOf } from '../wire.js';
 
 const INTERVAL_MS = 3_000;
 const FILTERS = { prefix: 'Key starts with', namespace: 'Namespace' };
+
+const KEY_COLUMN: Column<Intent> = { head: 'Key', cell: ({ key }) => <Text value={key} /> };
+/** A record does not have the zone of its job. */
+const TICK_COLUMNS: readonly Column<Run>[] = [
+  { head: 'Job', cell: ({ jobName, namespace }) => <JobLink name={jobName} namespace={namespace} /> },
+  { head: 'Tick', cell: ({ atMs }) => time(atMs, 'UTC') },
+];
 
 /**
  * The console page that lists intents (records of idempotency keys). If an attempt ended without recording
@@ -35,7 +42,6 @@ export function IdempotencyView({ route }: { readonly route: Route }): JSX.Eleme
   const [chosen, choose] = useState<Intent | undefined>(undefined);
   const [outcome, setOutcome] = useState('');
   const columns: readonly Column<Intent>[] = [
-    { head: 'Key', cell: ({ key }) => <Text value={key} /> },
     { head: 'Namespace', cell: (intent) => <Text value={intent.namespace} /> },
     { head: 'Attempted by', cell: ({ clientName }) => <Text value={clientName} /> },
     { head: 'Age', isNumber: true, cell: ({ begunAt }) => age(begunAt, live.loadedAtMs) },
@@ -45,7 +51,7 @@ export function IdempotencyView({ route }: { readonly route: Route }): JSX.Eleme
         intent.state === 'STATE_UNKNOWN' && intent.maySettle !== false ? (
           <>
             <Badge tone="bad">unknown</Badge>{' '}
-            <button type="button" aria-label={`Settle ${intent.key}`} onClick={() => choose(intent)}>
+            <button type="button" aria-label={`Settle ${describe(intent)}`} onClick={() => choose(intent)}>
               Settle…
             </button>
           </>
@@ -57,7 +63,7 @@ export function IdempotencyView({ route }: { readonly route: Route }): JSX.Eleme
   const submit = async (intent: Intent, form: FormData): Promise<void> => {
     const verdict = readVerdict(intent, form);
     await settle(intent, verdict).finally(live.refresh);
-    setOutcome(`Settled ${intent.key} as ${verdict.done ? 'done' : 'not done'}.`);
+    setOutcome(`Settled ${describe(intent)} as ${verdict.done ? 'done' : 'not done'}.`);
   };
   return (
     <>
@@ -72,20 +78,37 @@ export function IdempotencyView({ route }: { readonly route: Route }): JSX.Eleme
         </a>
       </p>
       <Filters route={route} fields={FILTERS} />
-      <div role="status">{outcome && <p class="notice good">{visible(outcome)}</p>}</div>
+      <div role="status">{outcome && live.data && <p class="notice good">{visible(outcome)}</p>}</div>
       <LivePanel live={live}>
-        {({ intents }) => (
-          <Table
-            label={unfinished ? 'Unfinished records' : 'Records'}
-            columns={columns}
-            rows={intents}
-            keyOf={(intent) => JSON.stringify([intent.namespace, intent.key])}
-            empty={`No ${unfinished ? 'unfinished ' : ''}record that you may inspect.`}
-          />
-        )}
+        {({ intents = [] }) => {
+          const [keys, ticks] = [
+            intents.filter((intent) => !runOf(intent)),
+            intents.flatMap((intent) => runOf(intent) ?? []),
+          ];
+          const keyOf = (intent: Intent): string => JSON.stringify([intent.namespace, intent.key]);
+          return (
+            <>
+              {(keys.length > 0 || ticks.length === 0) && (
+                <Table
+                  label={unfinished ? 'Unfinished records' : 'Records'}
+                  columns={[KEY_COLUMN, ...columns]}
+                  rows={keys}
+                  keyOf={keyOf}
+                  empty={`No ${unfinished ? 'unfinished ' : ''}record that you may inspect.`}
+                />
+              )}
+              {ticks.length > 0 && (
+                <>
+                  <h2>Ticks of jobs</h2>
+                  <Table label="Ticks" columns={[...TICK_COLUMNS, ...columns]} rows={ticks} keyOf={keyOf} empty="" />
+                </>
+              )}
+            </>
+          );
+        }}
       </LivePanel>
       <Pager pages={pages} next={live.data?.nextPageToken} />
-      {chosen && (
+      {chosen && live.data && (
         <SettleDialog intent={chosen} onSubmit={(form) => submit(chosen, form)} onClose={() => choose(undefined)} />
       )}
     </>
@@ -102,7 +125,11 @@ function SettleDialog({ intent, ...handlers }: SettleDialogProps): JSX.Element {
   return (
     <Dialog title="Settle this operation" action="Settle" isDangerous {...handlers}>
       <p>
-        First check, in the system that does the work, whether <strong>{visible(intent.key)}</strong> took effect.
+        First check, in the system that does the work, whether{' '}
+        <strong>
+          <Text value={describe(intent)} />
+        </strong>{' '}
+        took effect.
       </p>
       <label>
         <input type="radio" name="verdict" value="done" required /> It was done. Retries get the result below.
@@ -112,10 +139,18 @@ function SettleDialog({ intent, ...handlers }: SettleDialogProps): JSX.Element {
         <textarea name="result" rows={3} spellcheck={false} />
       </label>
       <label>
-        <input type="radio" name="verdict" value="notDone" /> It was not done. The next retry runs the work again.
+        <input type="radio" name="verdict" value="notDone" /> It was not done.{' '}
+        {runOf(intent) ? 'The tick may run again.' : 'The next retry runs the work again.'}
       </label>
     </Dialog>
   );
+}
+
+/** Names a record completely, because the same key in another namespace is another operation. */
+function describe(intent: Intent): string {
+  const run = runOf(intent);
+  const what = run ? `the tick of ${run.jobName} at ${time(run.atMs, 'UTC')}` : intent.key;
+  return `${what} in namespace ${intent.namespace}`;
 }
 
 function readVerdict(intent: Intent, form: FormData): Verdict {

@@ -1,11 +1,13 @@
+import { rerunText } from '@holdfast/protocol/internal';
 import type { JSX } from 'preact';
+import { serverNowMs } from '../api.js';
 import { LivePanel } from '../components/live-panel.js';
 import { Outcome } from '../components/outcome.js';
 import { Filters, Pager, usePages } from '../components/paging.js';
-import { Badge, type Column, Table, Text } from '../components/table.js';
+import { Badge, type Column, JobLink, Table, Text } from '../components/table.js';
 import { duration, time, visible } from '../format.js';
 import { useLive } from '../live.js';
-import { link, type Route } from '../route.js';
+import type { Route } from '../route.js';
 import { type JobRow, loadJobs, loadTicks } from '../tick-records.js';
 import type { Job } from '../wire.js';
 
@@ -20,14 +22,7 @@ const FILTERS = { prefix: 'Name starts with', namespace: 'Namespace' };
 const ERROR_CHARACTERS = 60;
 
 const NAME_COLUMNS: readonly Column<JobRow>[] = [
-  {
-    head: 'Job',
-    cell: ({ job: { name, namespace } }) => (
-      <a href={link('jobs', { name, namespace })}>
-        <Text value={name} />
-      </a>
-    ),
-  },
+  { head: 'Job', cell: ({ job }) => <JobLink name={job.name} namespace={job.namespace} /> },
   { head: 'State', cell: ({ job }) => <State job={job} /> },
   { head: 'Namespace', cell: ({ job }) => <Text value={job.namespace} /> },
 ];
@@ -47,7 +42,7 @@ const SCHEDULE_COLUMNS: readonly Column<JobRow>[] = [
       ];
     },
   },
-  { head: 'Next tick', cell: ({ job }) => job.nextTickMs && <Time atMs={Number(job.nextTickMs)} job={job} /> },
+  { head: 'Next tick', cell: ({ job }) => job.nextTickMs && <NextTick atMs={Number(job.nextTickMs)} job={job} /> },
 ];
 
 const OUTCOME: Column<JobRow> = { head: 'Outcome', cell: (row) => <TickOutcome {...row} /> };
@@ -56,7 +51,15 @@ const JOB_COLUMNS = [...NAME_COLUMNS, { ...TICK, head: 'Latest tick' }, OUTCOME,
 
 const TICK_COLUMNS: readonly Column<JobRow>[] = [
   TICK,
-  OUTCOME,
+  {
+    ...OUTCOME,
+    cell: (row) => (
+      <>
+        <TickOutcome {...row} />
+        <Rerun {...row} />
+      </>
+    ),
+  },
   {
     head: 'Delay',
     isNumber: true,
@@ -90,6 +93,28 @@ function Time({ atMs, job }: { readonly atMs: number; readonly job: Job }): JSX.
     <time dateTime={new Date(atMs).toISOString()} title={new Date(atMs).toISOString()}>
       {date} <span class="unbroken">{rest.join(' ')}</span>
     </time>
+  );
+}
+
+function NextTick({ atMs, job }: { readonly atMs: number; readonly job: Job }): JSX.Element {
+  return (
+    <>
+      {atMs < serverNowMs() && 'was due '}
+      <Time atMs={atMs} job={job} />
+    </>
+  );
+}
+
+/** Opens to the command that reruns a tick which has failed, was missed or has an unknown outcome. */
+function Rerun({ atMs = 0, job: { name = '', namespace = '' }, run }: JobRow): JSX.Element | null {
+  const isUnknown = run?.state === 'STATE_UNKNOWN';
+  if (run !== undefined && run.state !== 'STATE_FAILED' && !isUnknown) return null;
+  return (
+    <details>
+      <summary>Rerun command</summary>
+      {isUnknown && 'First check what the run has done.'}
+      <pre>{rerunText(name, namespace, atMs, isUnknown)}</pre>
+    </details>
   );
 }
 

@@ -9,10 +9,12 @@ import { useLive } from '../live.js';
 import { link } from '../route.js';
 import type { Lease, ResponseOf, Waiter } from '../wire.js';
 import { LastHolders } from './last-holders.js';
-import { holderColumns } from './locks.js';
+import { holderColumns, search } from './locks.js';
 import { Timeline } from './timeline.js';
 
 const MAX_HOLDER_ROWS = 100;
+/** The names of a lease never change. */
+const OTHER_NAMES_MS = 120_000;
 
 type Explanation = ResponseOf<'AdminService/ExplainResource'>;
 type NodeLock = NonNullable<Explanation['nodeLocks']>[number];
@@ -61,7 +63,7 @@ export function LockView({ name, namespace }: Resource): JSX.Element {
           in namespace <Text value={namespace} />
         </span>
       </div>
-      <div role="status">{revoked && <p class="notice good">{visible(revoked.message)}</p>}</div>
+      <div role="status">{revoked && live.data && <p class="notice good">{visible(revoked.message)}</p>}</div>
       <LivePanel live={live}>
         {(explanation) => (
           <Details
@@ -74,7 +76,7 @@ export function LockView({ name, namespace }: Resource): JSX.Element {
         )}
       </LivePanel>
       {live.data && <Timeline namespace={namespace} name={name} />}
-      {target && (
+      {target && live.data && (
         <Dialog
           title="Revoke this lease?"
           action="Revoke"
@@ -94,9 +96,10 @@ export function LockView({ name, namespace }: Resource): JSX.Element {
             <strong>
               <Text value={name} />
             </strong>{' '}
-            and any other names of its lease when it releases them or its validity ends. If the lease has already ended,
-            nothing is revoked.
+            in namespace <Text value={namespace} />, and any other names of its lease, when it releases them or its
+            validity ends. If the lease has already ended, nothing is revoked.
           </p>
+          <OtherNames lease={target} />
           <label>
             <input type="checkbox" name="now" /> End it immediately. The holder may keep working beside the next one, so
             this is safe only if the resource checks fencing tokens.
@@ -104,6 +107,24 @@ export function LockView({ name, namespace }: Resource): JSX.Element {
         </Dialog>
       )}
     </>
+  );
+}
+
+/** Names the other locks of a lease. Only a listing of its whole namespace has them. */
+function OtherNames({ lease: { leaseId, name, namespace = '' } }: { readonly lease: Lease }): JSX.Element {
+  const isOther = (each: Lease): boolean => each.leaseId === leaseId && each.name !== name;
+  const { data, error } = useLive('', (signal) => search({ namespace }, isOther, signal), OTHER_NAMES_MS);
+  if (!leaseId || data === undefined)
+    return <p class="muted">{!leaseId || error ? 'Its other names are unknown.' : 'Searching for its other names…'}</p>;
+  const names = [...new Set(data.leases?.map((each) => each.name))];
+  if (names.length === 0) return <p class="muted">The lease has no other name that you may inspect.</p>;
+  return (
+    <p>
+      Its other names:{' '}
+      <strong>
+        <Text value={names.join(', ')} />
+      </strong>
+    </p>
   );
 }
 

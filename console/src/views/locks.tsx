@@ -44,9 +44,11 @@ export function LocksView({ route }: { readonly route: Route }): JSX.Element {
   const pages = usePages(filter);
   const [searched, setSearched] = useState(0);
   const request = { namespace, namePrefix, pageToken: pages.token };
+  const matches = ({ clientName, name, value }: Lease): boolean =>
+    [name, clientName, value].some((field) => field?.toLowerCase().includes(contains.toLowerCase()));
   const live = useLive(filter + pages.token, (signal) =>
     contains
-      ? search(request, contains.toLowerCase(), signal, setSearched)
+      ? search(request, matches, signal, setSearched)
       : call('AdminService/ListLeases', { ...request, pageSize: PAGE_ROWS }, signal),
   );
   const columns: readonly Column<Lease>[] = [
@@ -98,18 +100,16 @@ async function readPage(request: RequestOf<'AdminService/ListLeases'>, signal: A
 }
 
 /** Reads pages until enough leases match. It pauses for as long as each page took, to leave the server time. */
-async function search(
+export async function search(
   request: RequestOf<'AdminService/ListLeases'>,
-  text: string,
+  matches: (lease: Lease) => boolean,
   signal: AbortSignal,
-  onProgress: (searched: number) => void,
+  onProgress?: (searched: number) => void,
 ): Promise<Page> {
-  const matches = ({ clientName, name, value }: Lease): boolean =>
-    [name, clientName, value].some((field) => field?.toLowerCase().includes(text));
   const leases: Lease[] = [];
   const unanswered = new Set<string>();
   for (let [pageToken, searched] = [request.pageToken ?? '', 0]; ;) {
-    onProgress(searched);
+    onProgress?.(searched);
     const startedAtMs = Date.now();
     const page = await readPage({ ...request, pageToken, pageSize: SEARCH_PAGE_SIZE }, signal);
     leases.push(...(page.leases ?? []).filter(matches));

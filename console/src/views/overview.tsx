@@ -5,6 +5,7 @@ import { Badge, type Column, LockLink, Table, Text, type Tone } from '../compone
 import { duration } from '../format.js';
 import { isStale, type Live, useLive, useNow } from '../live.js';
 import { link, type Route } from '../route.js';
+import { loadStatus, type ServiceStatus } from '../service-status.js';
 import type { Lease, ResponseOf } from '../wire.js';
 import { Findings } from './findings.js';
 import { holderColumns, LocksView } from './locks.js';
@@ -38,7 +39,7 @@ const LOSS_COLUMNS: readonly Column<Loss>[] = [
 
 /** The console's start page: totals, failing checks, the most contended and oldest locks, and recently lost leases. */
 export function OverviewView({ route }: { readonly route: Route }): JSX.Element {
-  const status = useLive('', (signal) => call('AdminService/ListServers', {}, signal), INTERVAL_MS);
+  const status = useLive('', loadStatus, INTERVAL_MS);
   if (status.error?.code === 'permission_denied') {
     return (
       <>
@@ -57,7 +58,7 @@ export function OverviewView({ route }: { readonly route: Route }): JSX.Element 
 }
 
 /** Each part has its own call, so that those that need no store outlast its outage. */
-function Panels({ status }: { readonly status: Live<ResponseOf<'AdminService/ListServers'>> }): JSX.Element {
+function Panels({ status }: { readonly status: Live<ServiceStatus> }): JSX.Element {
   // Servers know only the leases of their own clients, and not those whose server has died.
   const listing = useLive(
     '',
@@ -121,7 +122,7 @@ function withUnreported(oldest: readonly Lease[], stored: Stored): readonly Leas
   return [...byResource.values()].sort((one, other) => grantedAtMs(one) - grantedAtMs(other)).slice(0, OLDEST_ROWS);
 }
 
-function Totals(props: ResponseOf<'AdminService/ListServers'> & { readonly stored: Stored }): JSX.Element {
+function Totals(props: ServiceStatus & { readonly stored: Stored }): JSX.Element {
   const { servers = [], stored, unansweredServers, unaryClients = 0 } = props;
   const sum = (field: 'leases' | 'waiters' | 'sessions'): number =>
     servers.reduce((total, server) => total + (server[field] ?? 0), 0);

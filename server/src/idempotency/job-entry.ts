@@ -41,6 +41,16 @@ export function isRetirement({ cron, everyMs }: JobSchedule): boolean {
   return cron === '' && everyMs === 0;
 }
 
+/** Keeps a job's zone in its retirement. 0.17.0 takes an empty expression with a valid zone for a tick every minute. */
+export function retiredZone(schedule: JobSchedule | undefined): string {
+  return zoneOf(schedule) && `-${zoneOf(schedule)}`;
+}
+
+/** Returns the zone in which a job's ticks are shown, also after its retirement. */
+export function zoneOf(schedule: JobSchedule | undefined): string {
+  return schedule?.timeZone.replace(/^-/, '') ?? '';
+}
+
 export function jobKey(name: string): string {
   return `${JOB_KEY_PREFIX}${name.replace(/[%@]/g, encodeURIComponent)}@`;
 }

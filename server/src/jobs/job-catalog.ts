@@ -16,6 +16,7 @@ import {
   MAX_JOBS_PER_IDENTITY,
   parseTickKey,
   pastJob,
+  retiredZone,
   tickKey,
 } from '../idempotency/job-entry.js';
 import { compareIds, type KeyRange, listWithin } from '../idempotency/key-ranges.js';
@@ -103,7 +104,8 @@ export class JobCatalog {
     return this.#inTurn(async () => {
       const [job] = (await this.#page({ ...ALL, namespace: id.namespace, keyPrefix: id.key })).jobs;
       if (job === undefined || job.state === 'retired') return false;
-      const mark = { ...id, cron: '', timeZone: '', everyMs: 0, sinceMs: Math.ceil(job.nowMs), identity: '' };
+      const timeZone = retiredZone(job.entry);
+      const mark = { ...id, cron: '', timeZone, everyMs: 0, sinceMs: Math.ceil(job.nowMs), identity: '' };
       return (job.latest !== undefined && (await jobs.declare(mark, keepMs + GRACE_MS))) || jobs.retire(id);
     });
   }

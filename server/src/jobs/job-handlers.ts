@@ -18,7 +18,7 @@ import { pageRequest, pageToken } from '../handlers/page-token.js';
 import type { IntentId } from '../idempotency/intent.js';
 import { IntentsUnavailableError } from '../idempotency/intent-store.js';
 import { checkId, checkQuery, invalid } from '../idempotency/intent-validation.js';
-import { jobKey, jobName, LAST_TICK_MS, tickKey } from '../idempotency/job-entry.js';
+import { jobKey, jobName, LAST_TICK_MS, tickKey, zoneOf } from '../idempotency/job-entry.js';
 import type { KeyRange } from '../idempotency/key-ranges.js';
 import type { JobCatalog, JobReport } from './job-catalog.js';
 import type { JobState, MissedTicks, Run } from './job-state.js';
@@ -129,11 +129,11 @@ function checkInterval({ cron, everyMs, timeZone }: DeclareJobRequest): Failure 
 
 function wireJob(job: JobReport, missed: MissedTicks | undefined): Job {
   const { early, entry, key, latest, namespace, nextTickMs = 0, problems, state } = job;
-  const { cron = '', everyMs = 0, timeZone = '' } = entry ?? {};
+  const { cron = '', everyMs = 0 } = entry ?? {};
   const wireRun = (run: Run | undefined): Job['latestRun'] =>
     run && wireIntent(run.intent, stateOf(run.intent, run.isRunning), false);
   return {
-    ...{ namespace, name: jobName(key), state: STATES[state], cron, timeZone, everyMs: BigInt(everyMs) },
+    ...{ namespace, name: jobName(key), state: STATES[state], cron, timeZone: zoneOf(entry), everyMs: BigInt(everyMs) },
     ...{ nextTickMs: BigInt(nextTickMs), latestRun: wireRun(latest), earlyRun: wireRun(early) },
     needsAttention: problems.length > 0,
     missedTicksMs: missed?.ticksMs.map(BigInt) ?? [],

@@ -1,4 +1,5 @@
 // Finds, for `Diagnose`, the jobs and the idempotency keys that need an operator.
+import { commandText, rerunText } from '@holdfast/protocol/internal';
 import type { Cause, Symptom } from '../core/diagnostics/symptom.js';
 import type { Clock } from '../core/ports/index.js';
 import type { IntentContext } from '../handlers/intents/intent-context.js';
@@ -93,44 +94,48 @@ async function* jobProblems({ authorizer, identity, jobs }: Parts): AsyncGenerat
     yield job.problems.map((problem) => {
       const [finding, remedy] = describe(job, problem);
       const cause: Cause = `job_${problem}`;
-      return { severity: 'warning', subject: `job ${jobName(job.key)}`, cause, finding, remedy };
+      return {
+        severity: 'warning',
+        subject: `job ${jobName(job.key)}`,
+        namespace: job.namespace,
+        cause,
+        finding,
+        remedy,
+      };
     });
   }
 }
 
 function describe(job: JobReport, problem: JobProblem): readonly [finding: string, remedy: string] {
   const { early, failed, latest, nextTickMs } = job;
-  const named = `${shellWord(jobName(job.key))} --namespace ${shellWord(job.namespace)}`;
+  const name = jobName(job.key);
+  const listing = commandText('jobs', name, job.namespace);
   const time = (ms = 0): string => new Date(ms).toISOString();
   switch (problem) {
     case 'overdue':
       return [
         `overdue: its tick ${time(nextTickMs)} has not run, nor has a later one`,
-        `check that its processes run, and their logs; if it was removed, run holdfast jobs ${named} --retire`,
+        `check that its processes run, and their logs; if it was removed, run ${commandText('jobs', name, job.namespace, '--retire')}`,
       ];
     case 'hung':
       return [
         `its run on ${latest?.intent.clientName} has blocked ticks for an hour or more, since ${time(nextTickMs)}`,
-        `see holdfast jobs ${named}; stop that process if it hangs, and set a maximum hold time`,
+        `see ${listing}; stop that process if it hangs, and set a maximum hold time`,
       ];
     case 'failed': {
-      const [outcome, flag] = failed?.intent.end ? ['failed', ''] : ['has an unknown outcome', ' --if-unknown retry'];
-      const rerun = `holdfast tick ${named} --rerun ${time(failed?.atMs)}${flag} -- COMMAND`;
+      const outcome = failed?.intent.end ? 'failed' : 'has an unknown outcome';
+      const rerun = rerunText(name, job.namespace, failed?.atMs ?? 0, !failed?.intent.end);
       return [
         `its ${failed === latest ? 'latest' : 'previous'} tick, ${time(failed?.atMs)}, ${outcome}`,
-        `see holdfast jobs ${named}; check the work, and then rerun it with ${rerun}`,
+        `see ${listing}; check the work, and then rerun it with ${rerun}`,
       ];
     }
     case 'early': {
       const minutes = Math.round(((early?.atMs ?? 0) - (early?.intent.begunAtMs ?? 0)) / 60_000);
       return [
         `its tick ${time(early?.atMs)} ran ${minutes} min early on ${early?.intent.clientName}, whose clock is ahead of the store's`,
-        `correct that clock; the tick will not run again, so see holdfast jobs ${named}`,
+        `correct that clock; the tick will not run again, so see ${listing}`,
       ];
     }
   }
-}
-
-function shellWord(text: string): string {
-  return /^\w[\w@%+=:,./-]*$/.test(text) ? text : `'${text.replaceAll("'", `'\\''`)}'`;
 }

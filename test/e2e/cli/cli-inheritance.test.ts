@@ -1,9 +1,9 @@
 import { spawnSync } from 'node:child_process';
+import { shellWord } from '@holdfast/protocol/internal';
 import { expect } from 'chai';
 import { localHoldfastCommand } from '#support/holdfast-command.js';
 import { ROOT } from '#support/project-root.js';
 import { type ServerProcess, startServer } from '#support/server-process.js';
-import { shellWord } from '../../../client/src/cli/output/shell-word.js';
 
 describe('what a command inherits through holdfast', () => {
   let server: ServerProcess;

@@ -3,13 +3,13 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type Client, connect } from '@holdfast/client';
+import { shellWord } from '@holdfast/protocol/internal';
 import { expect } from 'chai';
 import { Child } from '#support/child.js';
 import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { localHoldfastCommand } from '#support/holdfast-command.js';
 import { ROOT } from '#support/project-root.js';
 import { type ServerProcess, startServer } from '#support/server-process.js';
-import { shellWord } from '../../../client/src/cli/output/shell-word.js';
 
 /** More than the reader's pipe holds, but so little that the command can end before its reader begins. */
 const BYTES = 150_000;

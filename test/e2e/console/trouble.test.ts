@@ -46,7 +46,7 @@ describe('the console with jobs in trouble', () => {
       });
     });
     for (const name of ['billing', 'dead', 'fast', 'healthy', 'removed', 'stuck'])
-      await post('DeclareJob', { name, cron: '0 * * * *', timeZone: 'UTC' });
+      await post('DeclareJob', { name, cron: '0 * * * *', timeZone: name === 'removed' ? 'Asia/Tokyo' : 'UTC' });
     await deployment.database.client.query(`update holdfast.jobs set first_declared_at = now() - interval '1 day';
       update holdfast.intents set begun_at = begun_at - interval '9 min' where key like '%/fast@%'`);
     await post('DeclareJob', { name: 'berlin', cron: '0 3 * * *', timeZone: 'Europe/Berlin' });
@@ -105,6 +105,15 @@ describe('the console with jobs in trouble', () => {
     expect(await rowsOf(page, 'Jobs').count()).to.equal(1);
   });
 
+  it('says that a past tick was due, and keeps the zone of a retired job', async () => {
+    const page = await open('jobs');
+    const cell = (name: string, head: string) => jobRow(page, name).locator(`[data-head="${head}"]`).innerText();
+    expect(await cell('dead', 'Next tick')).to.match(/^was due /);
+    expect(await cell('berlin', 'Next tick')).to.match(/^\d/);
+    expect(await cell('removed', 'Latest tick')).to.match(/GMT\+9$/);
+    expect(await cell('removed', 'Next tick')).to.equal('');
+  });
+
   it('lists the missed ticks between the records', async () => {
     const rows = rowsOf(await open('jobs?name=dead'), 'Ticks');
     const outcomeAt = (hours: number): Promise<string> =>
@@ -114,6 +123,26 @@ describe('the console with jobs in trouble', () => {
         .innerText();
     expect(await Promise.all([3, 4, 5, 6].map(outcomeAt))).to.deep.equal(['missed', 'done', 'missed', 'done']);
     expect((await rows.locator('.badge').allTextContents()).join()).to.include('missed,done,missed,done,missed');
+    expect(await rows.getByText('Rerun command').count()).to.equal(await rows.getByText('missed').count());
+  });
+});
+
+describe('the overview on three Redis nodes', () => {
+  const openPage = useBrowser();
+  const deployment = new Deployment({ store: 'redis', nodes: 3, servers: 1, args: HTTP });
+  before(() => deployment.start());
+  after(() => deployment.stop());
+
+  it('checks again as soon as a node has failed', async () => {
+    const page = await openPage(`${deployment.server().httpUrl}/#/locks`);
+    // Without the regular check, only the change of the node can cause another.
+    await page.evaluate('{ const later = setTimeout; setTimeout = (run, ms) => ms >= 30_000 || later(run, ms); 0 }');
+    await page.getByRole('link', { name: 'Overview' }).click();
+    await page.getByText('No problems found.').or(rowsOf(page, 'Findings')).first().waitFor();
+    await deployment.redis(2).stop();
+    await rowsOf(page, 'Findings')
+      .filter({ hasText: /^error.*redis-2/ })
+      .waitFor();
   });
 });
 

@@ -344,7 +344,7 @@ describe('the console at three replicas on Redis', () => {
     const key = 'holdfast-job/settled@8199999999999';
     await unknownOutcome(key);
     const page = await open('idempotency?prefix=holdfast-job');
-    await page.getByRole('button', { name: `Settle ${key}` }).click();
+    await page.getByRole('button', { name: 'Settle the tick of settled at' }).click();
     await page.getByLabel('It was done').check();
     await page.getByRole('button', { name: 'Settle', exact: true }).click();
     await page.getByText('as done.').waitFor();

@@ -38,7 +38,7 @@ export async function adminCommand(options: AdminOptions, { json, output }: Io):
   ).catch(async (error: unknown) => {
     if (order.kind === 'revoke' && error instanceof HoldfastError && error.code === 'REFUSED') {
       const lock = await runningKeyLock(options, order.name);
-      if (lock !== undefined) error.message += `; ${runningKeyHint('revoke', lock)}`;
+      if (lock !== undefined) error.message += `; ${runningKeyHint('revoke', lock, namespace)}`;
     }
     throw error;
   });

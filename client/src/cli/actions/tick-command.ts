@@ -235,7 +235,10 @@ class TickCall {
     const { catchUp, name } = this.options;
     const text = `outcome unknown: the tick of ${name} at ${new Date(atMs).toISOString()} ${what}`;
     const key = tickKey(name, atMs);
-    const { message, exitCode } = explain(new OutcomeUnknownError(text, undefined, { resource: key }));
+    const { message, exitCode } = explain(
+      new OutcomeUnknownError(text, undefined, { resource: key }),
+      this.options.namespace,
+    );
     this.logger.log('unknown', atMs > catchUp.since.getTime() ? message : text, { key });
     return exitCode;
   }

@@ -14,11 +14,10 @@ export interface Arguments {
  */
 export function splitArguments(runners: readonly Definition[], args: readonly string[]): Arguments {
   const dashes = args.indexOf('--');
-  // Other subcommands use `--` to escape a name that starts with a dash.
-  const [name, ...rest] = dashes < 0 ? [] : args.slice(dashes + 1);
-  const isName = name?.startsWith('-') === true && rest.length === 0;
-  const hasRunner = runners.some((runner) => args.slice(0, dashes).includes(runner.name));
-  if (isName && !hasRunner) return { own: args, command: undefined };
+  // `--` also escapes a name that starts with a dash. A second `--` then precedes the command.
+  const [name, next, ...command] = dashes < 0 ? [] : args.slice(dashes + 1);
+  if (name?.startsWith('-') && (next === undefined || next === '--'))
+    return { own: args.slice(0, dashes + 2), command: next === undefined ? undefined : command };
   const start = commandStart(runners, dashes < 0 ? args : args.slice(0, dashes));
   // An extra word before `--` is ambiguous. Keep it, so that the parser rejects it.
   if (dashes >= 0)

@@ -7,6 +7,8 @@ export interface Symptom {
   /** `error`: something is broken; `warning`: it may break soon; `note`: a suggestion. */
   readonly severity: 'error' | 'warning' | 'note';
   readonly subject: string;
+  /** The namespace of the subject `job NAME`. */
+  readonly namespace?: string;
   /** A stable name for the kind of problem, such as `past_outage`. Only some findings have one. */
   readonly cause?: string;
   readonly finding: string;
@@ -34,10 +36,11 @@ export async function diagnose(server: Destination, deadline: number): Promise<r
   return symptoms.map(symptom);
 }
 
-function symptom({ severity, servers, preventsGrants, cause, ...rest }: WireSymptom): Symptom {
+function symptom({ severity, servers, preventsGrants, cause, namespace, ...rest }: WireSymptom): Symptom {
   return {
     severity: SEVERITIES.get(severity) ?? 'note',
     ...rest,
+    ...(namespace && { namespace }),
     ...(cause && { cause }),
     ...(preventsGrants && { preventsGrants: true }),
     ...(servers.length > 0 && { servers }),

@@ -47,7 +47,7 @@ export async function explainCommand(options: ResourceOptions, { json, output }:
     const doubt =
       leases === undefined ? ['whether it is a partition group is unknown: the leases were not listed'] : [];
     const past = group === undefined ? historyLines(explanation.history) : [];
-    const hint = keyLock === undefined ? [] : [escaped(runningKeyHint('explain', keyLock))];
+    const hint = keyLock === undefined ? [] : [escaped(runningKeyHint('explain', keyLock, namespace))];
     output.write(`${[...shown, ...hint, ...doubt, ...past].join('\n')}\n`);
     return;
   }

@@ -1,11 +1,11 @@
-import { DEFAULT_NAMESPACE, deadlockLine } from '../actions/list-command.js';
+import { commandText, shellWord } from '@holdfast/protocol/internal';
+import { deadlockLine } from '../actions/list-command.js';
 import type { ListedNodes } from '../calls/admin-calls.js';
 import type { ListedLease } from '../calls/lease-listing.js';
 import type { ListedWaiter, NodeLock, ResourceExplanation } from '../calls/resource-explanation.js';
 import { roughDuration } from '../duration.js';
 import { escaped, quoted } from '../output/escape.js';
 import { quorumLines } from '../output/quorum.js';
-import { shellOperand, shellWord } from '../output/shell-word.js';
 import { type Column, TextTable } from '../output/text-table.js';
 import { unansweredLines } from '../output/unanswered.js';
 
@@ -109,12 +109,11 @@ function revokeLines(name: string, { alsoHeldBy = [], lease, revoked }: Resource
   // In the other states, the holder has disconnected or released, so nobody extends the lease.
   if (lease === undefined || revoked || !['attached', 'unknown'].includes(lease.sessionState)) return [];
   const { leaseId, namespace, permit, token } = lease;
-  const where = namespace === DEFAULT_NAMESPACE ? '' : `--namespace ${shellWord(namespace)} `;
   // Two permits can have the same token.
   const which = permit !== undefined && leaseId !== '' ? shellWord(leaseId) : token;
   return [
-    `to revoke it: holdfast revoke ${where}--lease ${which} ${shellOperand(name)}`,
-    ...(alsoHeldBy.length > 0 ? [`to revoke all of them: holdfast revoke ${where}${shellOperand(name)}`] : []),
+    `to revoke it: ${commandText('revoke', name, namespace, `--lease ${which}`)}`,
+    ...(alsoHeldBy.length > 0 ? [`to revoke all of them: ${commandText('revoke', name, namespace)}`] : []),
   ];
 }
 

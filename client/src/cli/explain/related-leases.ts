@@ -1,3 +1,4 @@
+import { commandText } from '@holdfast/protocol/internal';
 import { HoldfastError } from '../../errors.js';
 import { leaseName } from '../../once/once.js';
 import { SystemClock } from '../../runtime/system-clock.js';
@@ -5,7 +6,6 @@ import { leasePages } from '../actions/list-command.js';
 import type { ServerOptions } from '../args/global-flags.js';
 import type { ListedLease } from '../calls/lease-listing.js';
 import { NoServerError } from '../errors.js';
-import { shellWord } from '../output/shell-word.js';
 
 /** On Redis a listing scans every key, which must not hold up the answer about a free lock for long. */
 const PAGE_MS = 5_000;
@@ -32,6 +32,6 @@ export async function runningKeyLock(options: ServerOptions, key: string): Promi
   return (await relatedLeases(options, lock))?.find(({ name }) => name === lock)?.name;
 }
 
-export function runningKeyHint(command: 'explain' | 'revoke', lock: string): string {
-  return `an idempotency key of this name is running under its own lock: holdfast ${command} ${shellWord(lock)}`;
+export function runningKeyHint(command: 'explain' | 'revoke', lock: string, namespace: string | undefined): string {
+  return `an idempotency key of this name is running under its own lock: ${commandText(command, lock, namespace)}`;
 }

@@ -148,7 +148,11 @@ export interface Symptom {
    * A stable name for the kind of problem, such as `past_outage` or `quarantine`. Only some findings have one. Later
    * versions may add names.
    */
-  cause?: string | undefined;
+  cause?:
+    | string
+    | undefined;
+  /** Only for the subject `job NAME`: the job's namespace. Absent before 0.18.0. */
+  namespace?: string | undefined;
 }
 
 /** The severity of the problem. */
@@ -225,7 +229,11 @@ export interface ListServersResponse {
    * How many clients have held or waited for a lock through `LockService` in the last minute. Clients with the same
    * name and identity count once.
    */
-  unaryClients?: number | undefined;
+  unaryClients?:
+    | number
+    | undefined;
+  /** Set if the server uses the embedded store, for which `ListNodes` fails. Absent before 0.18.0. */
+  embeddedStore?: boolean | undefined;
 }
 
 /** One server. */
@@ -1277,6 +1285,7 @@ function createBaseSymptom(): Symptom {
     servers: [],
     preventsGrants: undefined,
     cause: undefined,
+    namespace: undefined,
   };
 }
 
@@ -1302,6 +1311,9 @@ export const Symptom: MessageFns<Symptom> = {
     }
     if (message.cause !== undefined) {
       writer.uint32(58).string(message.cause);
+    }
+    if (message.namespace !== undefined) {
+      writer.uint32(66).string(message.namespace);
     }
     return writer;
   },
@@ -1375,6 +1387,14 @@ export const Symptom: MessageFns<Symptom> = {
             message.cause = reader.string();
             continue;
           }
+          case 8: {
+            if (tag !== 66) {
+              break;
+            }
+
+            message.namespace = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1399,6 +1419,7 @@ export const Symptom: MessageFns<Symptom> = {
     message.servers = object.servers?.map((e) => e) || [];
     message.preventsGrants = object.preventsGrants ?? undefined;
     message.cause = object.cause ?? undefined;
+    message.namespace = object.namespace ?? undefined;
     return message;
   },
 };
@@ -1764,7 +1785,7 @@ export const ListServersRequest: MessageFns<ListServersRequest> = {
 };
 
 function createBaseListServersResponse(): ListServersResponse {
-  return { servers: [], unansweredServers: [], unaryClients: undefined };
+  return { servers: [], unansweredServers: [], unaryClients: undefined, embeddedStore: undefined };
 }
 
 export const ListServersResponse: MessageFns<ListServersResponse> = {
@@ -1777,6 +1798,9 @@ export const ListServersResponse: MessageFns<ListServersResponse> = {
     }
     if (message.unaryClients !== undefined) {
       writer.uint32(24).uint32(message.unaryClients);
+    }
+    if (message.embeddedStore !== undefined) {
+      writer.uint32(32).bool(message.embeddedStore);
     }
     return writer;
   },
@@ -1818,6 +1842,14 @@ export const ListServersResponse: MessageFns<ListServersResponse> = {
             message.unaryClients = reader.uint32();
             continue;
           }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.embeddedStore = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1838,6 +1870,7 @@ export const ListServersResponse: MessageFns<ListServersResponse> = {
     message.servers = object.servers?.map((e) => ServerInfo.fromPartial(e)) || [];
     message.unansweredServers = object.unansweredServers?.map((e) => e) || [];
     message.unaryClients = object.unaryClients ?? undefined;
+    message.embeddedStore = object.embeddedStore ?? undefined;
     return message;
   },
 };

@@ -779,7 +779,9 @@ type Symptom struct {
 	PreventsGrants *bool `protobuf:"varint,6,opt,name=prevents_grants,json=preventsGrants,proto3,oneof" json:"prevents_grants,omitempty"`
 	// A stable name for the kind of problem, such as `past_outage` or `quarantine`. Only some findings have one. Later
 	// versions may add names.
-	Cause         *string `protobuf:"bytes,7,opt,name=cause,proto3,oneof" json:"cause,omitempty"`
+	Cause *string `protobuf:"bytes,7,opt,name=cause,proto3,oneof" json:"cause,omitempty"`
+	// Only for the subject `job NAME`: the job's namespace. Absent before 0.18.0.
+	Namespace     *string `protobuf:"bytes,8,opt,name=namespace,proto3,oneof" json:"namespace,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -859,6 +861,13 @@ func (x *Symptom) GetPreventsGrants() bool {
 func (x *Symptom) GetCause() string {
 	if x != nil && x.Cause != nil {
 		return *x.Cause
+	}
+	return ""
+}
+
+func (x *Symptom) GetNamespace() string {
+	if x != nil && x.Namespace != nil {
+		return *x.Namespace
 	}
 	return ""
 }
@@ -1147,7 +1156,9 @@ type ListServersResponse struct {
 	UnansweredServers []string `protobuf:"bytes,2,rep,name=unanswered_servers,json=unansweredServers,proto3" json:"unanswered_servers,omitempty"`
 	// How many clients have held or waited for a lock through `LockService` in the last minute. Clients with the same
 	// name and identity count once.
-	UnaryClients  *uint32 `protobuf:"varint,3,opt,name=unary_clients,json=unaryClients,proto3,oneof" json:"unary_clients,omitempty"`
+	UnaryClients *uint32 `protobuf:"varint,3,opt,name=unary_clients,json=unaryClients,proto3,oneof" json:"unary_clients,omitempty"`
+	// Set if the server uses the embedded store, for which `ListNodes` fails. Absent before 0.18.0.
+	EmbeddedStore *bool `protobuf:"varint,4,opt,name=embedded_store,json=embeddedStore,proto3,oneof" json:"embedded_store,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1201,6 +1212,13 @@ func (x *ListServersResponse) GetUnaryClients() uint32 {
 		return *x.UnaryClients
 	}
 	return 0
+}
+
+func (x *ListServersResponse) GetEmbeddedStore() bool {
+	if x != nil && x.EmbeddedStore != nil {
+		return *x.EmbeddedStore
+	}
+	return false
 }
 
 // One server.
@@ -3462,7 +3480,7 @@ const file_holdfast_v1_admin_service_proto_rawDesc = "" +
 	"\rallow_partial\x18\x01 \x01(\bR\fallowPartial\"k\n" +
 	"\x10DiagnoseResponse\x120\n" +
 	"\bsymptoms\x18\x01 \x03(\v2\x14.holdfast.v1.SymptomR\bsymptoms\x12%\n" +
-	"\x0echecks_records\x18\x02 \x01(\bR\rchecksRecords\"\xf4\x02\n" +
+	"\x0echecks_records\x18\x02 \x01(\bR\rchecksRecords\"\xa5\x03\n" +
 	"\aSymptom\x129\n" +
 	"\bseverity\x18\x01 \x01(\x0e2\x1d.holdfast.v1.Symptom.SeverityR\bseverity\x12\x18\n" +
 	"\asubject\x18\x02 \x01(\tR\asubject\x12\x18\n" +
@@ -3470,14 +3488,17 @@ const file_holdfast_v1_admin_service_proto_rawDesc = "" +
 	"\x06remedy\x18\x04 \x01(\tR\x06remedy\x12\x18\n" +
 	"\aservers\x18\x05 \x03(\tR\aservers\x12,\n" +
 	"\x0fprevents_grants\x18\x06 \x01(\bH\x00R\x0epreventsGrants\x88\x01\x01\x12\x19\n" +
-	"\x05cause\x18\a \x01(\tH\x01R\x05cause\x88\x01\x01\"a\n" +
+	"\x05cause\x18\a \x01(\tH\x01R\x05cause\x88\x01\x01\x12!\n" +
+	"\tnamespace\x18\b \x01(\tH\x02R\tnamespace\x88\x01\x01\"a\n" +
 	"\bSeverity\x12\x18\n" +
 	"\x14SEVERITY_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0eSEVERITY_ERROR\x10\x01\x12\x14\n" +
 	"\x10SEVERITY_WARNING\x10\x02\x12\x11\n" +
 	"\rSEVERITY_NOTE\x10\x03B\x12\n" +
 	"\x10_prevents_grantsB\b\n" +
-	"\x06_cause\"Q\n" +
+	"\x06_causeB\f\n" +
+	"\n" +
+	"_namespace\"Q\n" +
 	"\x13ListSessionsRequest\x12\x1b\n" +
 	"\tpage_size\x18\x01 \x01(\rR\bpageSize\x12\x1d\n" +
 	"\n" +
@@ -3502,12 +3523,14 @@ const file_holdfast_v1_admin_service_proto_rawDesc = "" +
 	"\f_detached_msB\f\n" +
 	"\n" +
 	"_silent_ms\"\x14\n" +
-	"\x12ListServersRequest\"\xb3\x01\n" +
+	"\x12ListServersRequest\"\xf2\x01\n" +
 	"\x13ListServersResponse\x121\n" +
 	"\aservers\x18\x01 \x03(\v2\x17.holdfast.v1.ServerInfoR\aservers\x12-\n" +
 	"\x12unanswered_servers\x18\x02 \x03(\tR\x11unansweredServers\x12(\n" +
-	"\runary_clients\x18\x03 \x01(\rH\x00R\funaryClients\x88\x01\x01B\x10\n" +
-	"\x0e_unary_clients\"\x87\x03\n" +
+	"\runary_clients\x18\x03 \x01(\rH\x00R\funaryClients\x88\x01\x01\x12*\n" +
+	"\x0eembedded_store\x18\x04 \x01(\bH\x01R\rembeddedStore\x88\x01\x01B\x10\n" +
+	"\x0e_unary_clientsB\x11\n" +
+	"\x0f_embedded_store\"\x87\x03\n" +
 	"\n" +
 	"ServerInfo\x12\x1b\n" +
 	"\tserver_id\x18\x01 \x01(\tR\bserverId\x12\x12\n" +

@@ -27,6 +27,8 @@ export interface Symptom {
   readonly severity: 'error' | 'warning' | 'note';
   /** The affected node, setting or file. */
   readonly subject: string;
+  /** The namespace of the subject `job NAME`. */
+  readonly namespace?: string;
   readonly cause?: Cause;
   readonly finding: string;
   readonly remedy: string;

@@ -112,7 +112,7 @@ export class ServiceHealth {
   }
 
   async listServers(): Promise<ListServersResponse> {
-    const { clock, replicas } = this.parts;
+    const { clock, core, replicas } = this.parts;
     const [{ replies, unanswered }, unary] = await Promise.all([this.#statuses({}), this.#unaryClients({})]);
     const silent = replicas
       .others()
@@ -122,7 +122,8 @@ export class ServiceHealth {
         return ServerInfo.create({ serverId: id, name, version, state: ServerInfo_State.STATE_NO_REPLY, detail });
       });
     const servers = [...replies, ...silent].sort((one, other) => (one.name < other.name ? -1 : 1));
-    return { servers, unansweredServers: unanswered, unaryClients: new Set(unary.replies.flat()).size };
+    const unaryClients = new Set(unary.replies.flat()).size;
+    return { servers, unansweredServers: unanswered, unaryClients, embeddedStore: !core.peers.isShared };
   }
 
   async diagnose(identity: string): Promise<DiagnoseResponse> {
@@ -220,12 +221,13 @@ function hasCause(symptom: WireSymptom, cause: Cause): boolean {
 }
 
 function toWire(
-  { cause, finding, preventsGrants, remedy, severity, subject }: Symptom,
+  { cause, finding, namespace, preventsGrants, remedy, severity, subject }: Symptom,
   servers: string[],
 ): WireSymptom {
   return {
     severity: SEVERITIES[severity],
     subject,
+    namespace,
     cause,
     finding,
     remedy,

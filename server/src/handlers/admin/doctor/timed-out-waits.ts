@@ -6,6 +6,7 @@ import {
   LockMode,
   NodeLock_State,
 } from '@holdfast/protocol';
+import { commandText } from '@holdfast/protocol/internal';
 import type { PastOutage } from '../../../core/diagnostics/outage-history.js';
 import { RECENT_MS } from '../../../core/diagnostics/recent-problems.js';
 import type { Symptom } from '../../../core/diagnostics/symptom.js';
@@ -117,7 +118,7 @@ export class TimedOutWaits {
       finding:
         `${count} timed out${names} in ${RECENT_MS / 60_000} min, the last ${agoS} s ago, ` +
         `for example at ${JSON.stringify(waiter)}: ${reason}${sameClient}${commonHolder(rows)}`,
-      remedy: `run holdfast explain for ${name}${where}${advice === undefined ? '' : `; ${advice}`}`,
+      remedy: `run ${commandText('explain', name, namespace)}${advice === undefined ? '' : `; ${advice}`}`,
     };
   }
 }

@@ -41,7 +41,7 @@ describe('holdfast explain shows', () => {
       'orders/42 is held by "invoicer\\u202e" of "billing" since 2026-12-21T01:58:55.000Z (1m 5s)',
       'its lease is 01a2976d-63d3-7173-aab8-9b0932b5a28e, its token 1797836858325000',
       'its client is active, and was last seen 1.5s ago; if it stops extending: free in 22s at the latest',
-      'to revoke it: holdfast revoke --lease 1797836858325000 orders/42',
+      'to revoke it: holdfast revoke orders/42 --namespace default --lease 1797836858325000',
     ]);
   });
 
@@ -49,8 +49,8 @@ describe('holdfast explain shows', () => {
     const other = { ...LEASE, clientName: 'web' };
     expect(lines({ lease: { ...LEASE, mode: 'shared' }, alsoHeldBy: [other] }).slice(3)).to.deep.equal([
       'other holders: "web"',
-      'to revoke it: holdfast revoke --lease 1797836858325000 orders/42',
-      'to revoke all of them: holdfast revoke orders/42',
+      'to revoke it: holdfast revoke orders/42 --namespace default --lease 1797836858325000',
+      'to revoke all of them: holdfast revoke orders/42 --namespace default',
     ]);
     const permit = { slot: 0, of: 5 };
     expect(lines({ lease: { ...LEASE, permit } })[3]).to.equal('permits taken: 1 of 5');

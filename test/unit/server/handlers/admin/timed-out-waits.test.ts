@@ -215,7 +215,7 @@ describe('the diagnosis of waits that time out, on three replicas', () => {
         await pass();
         holder.acquire('a', options);
         await pass();
-        expect(await adviceAfterTimeouts(one, options)).to.include(`for a; ${advice}`);
+        expect(await adviceAfterTimeouts(one, options)).to.include(`explain a --namespace default; ${advice}`);
         await pass(5_000);
         holder.heartbeat();
         expect(await adviceAfterTimeouts(one, options)).to.include('forgot to release');
