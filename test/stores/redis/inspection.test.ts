@@ -110,6 +110,16 @@ describe('reading holders from three Redis nodes', () => {
     expect(held?.details).to.include({ clientName: HOLDER.clientName, leaseId: HOLDER.leaseId });
   });
 
+  it('seals each hash of a lease separately, so that the loser of a move cannot release it (S1)', async () => {
+    const token = await grant();
+    const loser = hashOf('loser');
+    await cluster.redis(1).client.set(KEY, `${loser}:${token}`, 'PX', HOLDER.ttlMs);
+    expect(await store.nodes.seal(resource('a'), token)).to.equal('sealed');
+    const release = { resource: resource('a'), hashes: [loser, sealedHash(loser)], token: undefined };
+    await new Promise((done) => store.release([release], done));
+    expect(known(await read())[0]?.hashes).to.include(sealedHash(HOLDER.hash));
+  });
+
   it('pages through many slots and readers, past more leftovers than one scan keeps', async () => {
     const numbers = (length: number) => Array.from({ length }, (_, index) => index);
     const keys = (count: number, prefix: string) => Object.fromEntries(numbers(count).map((n) => [prefix + n, VALUE]));

@@ -2,7 +2,7 @@ import { expect } from 'chai';
 import { ballotKey, hashOf, nextToken, nextValue, nodeEntry, TTL_MS, tokenOf } from '#support/redis-entries.js';
 import { NodeRig, SETTINGS } from '#support/redis-node-rig.js';
 import { type RedisServer, startRedis } from '#support/redis-server.js';
-import { anyValueOf, lockValue } from '../../../server/src/store/redlock/coordinator/nodes/redis-node.js';
+import { anyValueOf, lockValue, sharedValue } from '../../../server/src/store/redlock/coordinator/nodes/redis-node.js';
 
 const KEY = 'holdfast:default:lock:orders/42';
 
@@ -161,6 +161,16 @@ describe('operations on an existing lock on a Redis node', () => {
       const vote = await rig.vote('repair', { ...entry, ballot: 5_000, notAfterUs: soonUs() });
       expect(vote).to.deep.equal({ kind: 'ok' });
       expect(await redis.client.get(ballotKey(KEY))).to.equal('5000');
+    });
+
+    it('adds no second reader with the token of one that has moved to another key (S1)', async () => {
+      const repair = async (hash: string, token: number, ballot?: number): Promise<string> => {
+        const reader = { key: KEY, value: sharedValue(lockValue(hashOf(hash), token)), token, metadata: 'holder' };
+        return (await rig.vote('repair', { ...reader, ballot, notAfterUs: soonUs() })).kind;
+      };
+      expect(await repair('a1', 1_000)).to.equal('ok');
+      expect(await repair('b2', 1_000, 1_000)).to.equal('refused');
+      expect(await repair('b2', 999, 1_000)).to.equal('ok');
     });
 
     it('is refused if the lock has changed or the deadline has passed', async () => {

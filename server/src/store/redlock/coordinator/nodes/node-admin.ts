@@ -8,6 +8,7 @@ import {
 } from '../../../../core/names.js';
 import type {
   AdoptAnswer,
+  Claim,
   NodeLock,
   NodeReport,
   NodesOutcome,
@@ -99,44 +100,32 @@ export class NodeAdmin implements StoreNodes {
    */
   async seal(resource: ResourceKey, token: bigint, oldest = 0n): Promise<'sealed' | 'gone' | 'unknown'> {
     const votes = await this.#readLock(resource);
-    const shared = votes.flatMap((vote) => (vote?.kind === 'kept' ? [...vote.value.matchAll(READER)] : []));
+    const shared = matchesIn(votes, READER);
     const revoked = shared.filter(([, , reader = '0']) => BigInt(reader) >= oldest && BigInt(reader) <= token);
-    if (revoked.length > 0) return this.#sealAll(resource, revoked, longestOf(votes));
-    let leftMs = 0;
-    // No reader matches, so look for an exclusive lease: collect the hashes that nodes store with this token.
-    const presented = votes.flatMap((vote) => {
-      const [, hash, itsToken] = vote?.kind === 'kept' ? (LEASE.exec(vote.value) ?? []) : [];
-      if (vote?.kind !== 'kept' || itsToken !== String(token)) return [];
-      leftMs = Math.max(leftMs, vote.expiresInMs);
-      return [hash as Hash];
-    });
-    const [hash] = presented;
-    if (hash === undefined) return votes.filter(Boolean).length >= this.quorum ? 'gone' : 'unknown';
-    // An adoption replaces the `presented` hashes with the grantee's.
-    const grantee = { ...UNKNOWN, hash: sealedHash(hash), ttlMs: Math.max(1, leftMs * SEAL_TTL_FRACTION) };
-    const claims = [{ resource, mode: 'exclusive' as const }];
-    return new Promise((resolve) => {
-      this.coordinator.adopt([{ claims, presented: [...new Set(presented)], token, grantee }], (_, { kind }) =>
-        resolve(kind === 'adopted' ? 'sealed' : kind === 'lost' ? 'gone' : 'unknown'),
-      );
-    });
+    if (revoked.length > 0) return this.#sealAll({ resource, mode: 'shared' }, revoked, longestOf(votes));
+    // No reader matches, so look for an exclusive lease.
+    const named = votes.filter((vote) => vote?.kind === 'kept' && LEASE.exec(vote.value)?.[2] === String(token));
+    if (named.length === 0) return votes.filter(Boolean).length >= this.quorum ? 'gone' : 'unknown';
+    return this.#sealAll({ resource, mode: 'exclusive' }, matchesIn(named, LEASE), longestOf(named));
   }
 
-  /** Seals the given readers, which may come from any node. */
+  /**
+   * Seals the given leases, which may come from any node. Each hash gets its own seal. One lease can have several, and
+   * under the seal of a caller whose move has failed, that caller's release would free the lease of its holder.
+   */
   async #sealAll(
-    resource: ResourceKey,
-    shared: readonly RegExpMatchArray[],
+    claim: Claim,
+    matches: readonly RegExpMatchArray[],
     leftMs: number,
   ): Promise<'sealed' | 'gone' | 'unknown'> {
     // Each match is `[line, hash, token]`. Keep each hash's greatest token; lower ones are left from earlier acquires.
-    const byToken = shared.toSorted((one, other) => Number(one[2]) - Number(other[2]));
+    const byToken = matches.toSorted((one, other) => Number(one[2]) - Number(other[2]));
     const leases = new Map(byToken.map(([, hash = '', token = '']) => [hash as Hash, BigInt(token)]));
-    const claims = [{ resource, mode: 'shared' as const }];
-    // The TTL stays within that of the longest-lived reader.
+    // The TTL stays within that of the longest-lived lease.
     const ttlMs = Math.max(1, leftMs * SEAL_TTL_FRACTION);
     const requests = [...leases].map(([hash, token]) => {
       const grantee = { ...UNKNOWN, hash: sealedHash(hash), ttlMs };
-      return { claims, presented: [hash], token, grantee };
+      return { claims: [claim], presented: [hash], token, grantee };
     });
     const kinds = await new Promise<ReadonlySet<AdoptAnswer['kind']>>((resolve) => {
       const answers: AdoptAnswer['kind'][] = [];
@@ -177,6 +166,10 @@ export class NodeAdmin implements StoreNodes {
     }
     return { kind: 'refused', message: `no node has a lock of ${name}${unheard}` };
   }
+}
+
+function matchesIn(votes: readonly (ForgetVote | undefined)[], pattern: RegExp): readonly RegExpMatchArray[] {
+  return votes.flatMap((vote) => (vote?.kind === 'kept' ? [...vote.value.matchAll(new RegExp(pattern, 'gm'))] : []));
 }
 
 function longestOf(votes: readonly (ForgetVote | undefined)[]): number {

@@ -5,6 +5,12 @@
 --#include lib/require-member
 --#include lib/readers
 
+-- Tests for a reader with this token under any hash. Its metadata saves the search in all other cases.
+local function hasReader(key, token)
+  local digits = format('%.0f', token)
+  return call('EXISTS', key .. METADATA .. digits) == 1 and find(call('GET', key), ':' .. digits .. ' ', 1, true)
+end
+
 local function repair(key, value, token, expectedBallot, notAfter, metadata)
   local current = readLock(key)
   if type(current) == 'table' then return fault(current) end
@@ -14,6 +20,8 @@ local function repair(key, value, token, expectedBallot, notAfter, metadata)
   if current and not (isShared(value) and isShared(current)) then return REFUSED end
   local isIndexed = ensureIndex(key, current)
   if isIndexed and findReader(key, secretPrefix(value)) then return REFUSED end
+  -- The lease has moved to another key here. With both values, this node would vote for two moves of the lease.
+  if isIndexed and hasReader(key, token) then return REFUSED end
   if (ballot or '') ~= expectedBallot or px < 1 then return REFUSED end
   if token > (tonumber(ballot) or 0) then
     local raised = pcall('SET', key .. BALLOT, format('%.0f', token), 'PX', BALLOT_PX)
