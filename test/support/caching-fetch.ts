@@ -12,7 +12,7 @@ export async function expectNoCachedExtension(httpUrl: string): Promise<void> {
   };
   const [locks, direct] = [new LockClient(httpUrl, { fetch: caching }), new LockClient(httpUrl)];
   const handle = (await locks.acquire('cached')).handOff();
-  const first = locks.restore(handle);
+  const first = locks.restore(handle, { takeOver: false });
   await first.extend();
   await direct.restore(handle).release();
   await using _second = await direct.acquire('cached');

@@ -54,6 +54,11 @@ export class UnaryLockCaller {
     return this.#describe(this.core.unary.extend(this.#lock(wanted, key), terms));
   }
 
+  move(wanted: Wanted, key: string, newKey: string, token: bigint): Promise<string> {
+    const move = { from: this.#lock(wanted, key), to: this.#lock(wanted, newKey), token };
+    return this.#describe(this.core.unary.move(move, { clientName: `client ${newKey}` }));
+  }
+
   release(wanted: Wanted, key: string, isLost = false): Promise<string> {
     return this.core.unary.release(this.#lock(wanted, key), isLost);
   }

@@ -84,7 +84,10 @@ export class LockClient {
     }
   }
 
-  /** Turns the text from `LockHandle.handOff` into a handle, which is not valid until its `extend` succeeds. */
+  /**
+   * Turns the text from `LockHandle.handOff` into a handle, which is not valid until its `extend` or `using` has taken
+   * the lock over. Of several handles from one text, only one can do that.
+   */
   restore(handle: string, options?: RestoreOptions): LockHandle {
     return restoreLock(this.#host, handle, options);
   }

@@ -58,7 +58,8 @@ const STILL_WAITING = {
   limit: undefined,
   retryAfterMs: 0,
 };
-const DEFAULT_WAIT_MS = 30_000;
+/** @internal */
+export const DEFAULT_WAIT_MS = 30_000;
 /** The most that `--max-name-bytes` allows. The server applies its own limit. */
 export const LONGEST_NAME_BYTES = 1_024;
 

@@ -16,6 +16,8 @@ export interface HandleState {
   readonly slots?: readonly number[];
   /** 0 for the server's default. */
   readonly ttlMs: number;
+  /** With the server's default TTL: the longest validity so far, which stands in for it. Absent before 0.18.0. */
+  readonly validMs?: number;
   /** The options with which the lock is acquired again. Handles made before 0.4.0 have none. */
   readonly terms?: {
     readonly holdLeastMs?: number | undefined;

@@ -18,11 +18,26 @@ export interface HandleHost {
   readonly timeoutMs: number;
 }
 
+/** How the first `extend` of a restored handle gets a lock. Each resolves with a handle to continue as. @internal */
+export interface Confirmation {
+  /** Moves the lock to a new key. Without it, the lock is extended under the key of the text. */
+  readonly move?: (() => Promise<LockHandle>) | undefined;
+  /** Acquires the names again if the lock has ended. */
+  readonly acquireAgain?: (() => Promise<LockHandle>) | undefined;
+}
+
+/** A validity, and when the call that it counts from was sent. */
+type Validity = Omit<Extension, 'token'> & { readonly sentAt: SentAt };
+
 /** Timers stand still while the machine is suspended, so the wall clock is checked this often. */
 const CHECK_INTERVAL_MS = 250;
 /** The same timer detects synchronous steps. With a short TTL it must run more often, or a step could fit between. */
 const CHECKS_PER_TTL = 25;
 const REVOKED = 'it was revoked by an operator';
+const ENDED = 'it expired, was released or revoked, or belongs to another identity';
+const NOT_MOVED =
+  `another restored handle has taken it over, grants are paused after a failover, or ${ENDED}; ` +
+  'to pass a lock on, use the new text from handOff(), and to retry after a crash, restore with reacquire: true';
 
 /**
  * A lock that needs no connection, and that can be handed to another process. Only `using` extends it automatically.
@@ -37,7 +52,7 @@ export class LockHandle implements AsyncDisposable {
   /** Why the handle is no longer valid: a loss, a release or a hand-off. */
   #end: LeaseLostError | undefined;
   #isHandedOff = false;
-  /** Whether the key now holds another lease, which a release would end. */
+  /** Whether a release could end what is not this handle's: the key's next lease, or one that it failed to take over. */
   #isSuperseded = false;
   /** Whether a timer watches the deadline, which starts when `signal` is read or `keepAlive` is called. */
   #isWatched = false;
@@ -53,18 +68,17 @@ export class LockHandle implements AsyncDisposable {
   #validMs = 0;
   /** The most validity that was left when an answer arrived. Unlike `#validMs`, it excludes the wait for a grant. */
   #longestMs = 0;
-  /** Acquires the names again if the first `extend` of a restored handle finds that the lock has ended. */
-  #acquireAgain: (() => Promise<LockHandle>) | undefined;
-  /** That first `extend` while it is in flight. Concurrent calls share it, so that only one of them acquires. */
+  #confirmation: Confirmation | undefined;
+  /** The first `extend` of a restored handle. Concurrent calls share it, so that only one of them moves or acquires. */
   #confirming: Promise<void> | undefined;
   #isReacquired = false;
 
   /** Handles come from `LockClient.acquire` and `LockClient.restore`. @internal */
-  constructor(state: HandleState, host: HandleHost, grant?: Extension & { readonly sentAt: SentAt }) {
+  constructor(state: HandleState, host: HandleHost, grant?: Validity) {
     if (!(host?.servers instanceof ServerRotation)) throw internalConstructorError('LockHandle', 'locks.acquire(name)');
     this.#state = state;
     this.#host = host;
-    if (grant !== undefined) this.#confirm(grant.sentAt, grant);
+    if (grant !== undefined) this.#confirm(grant);
   }
 
   /** The resource name, or all names separated by commas. */
@@ -103,7 +117,7 @@ export class LockHandle implements AsyncDisposable {
     return slot === undefined ? [] : [...(slots ?? [slot])];
   }
 
-  /** Whether the restored lock had ended and was acquired again, with a new token. See `RestoreOptions.reacquire`. */
+  /** Whether the restored lock was gone and was acquired again, with a new token. See `RestoreOptions.reacquire`. */
   get reacquired(): boolean {
     return this.#isReacquired;
   }
@@ -189,7 +203,7 @@ export class LockHandle implements AsyncDisposable {
   }
 
   /**
-   * Restarts the TTL, retrying at other servers if necessary.
+   * Restarts the TTL, retrying at other servers if necessary. A restored handle first takes the lock over.
    *
    * @throws LeaseLostError if the lock is lost.
    * @throws UnavailableError if no server confirmed it. The handle keeps the validity that it had.
@@ -197,16 +211,16 @@ export class LockHandle implements AsyncDisposable {
   extend(): Promise<void>;
   async extend(...ignored: unknown[]): Promise<void> {
     refuseTtl(ignored);
-    if (this.#deadline !== undefined || this.#acquireAgain === undefined) return await this.#extend();
-    this.#confirming ??= this.#extend(this.#acquireAgain).finally(() => {
+    if (this.#deadline !== undefined || this.#confirmation === undefined) return await this.#extend();
+    this.#confirming ??= this.#extend(this.#confirmation).finally(() => {
       this.#confirming = undefined;
     });
     await this.#confirming;
   }
 
-  /** Sets how to replace a restored lock that has ended. @internal */
-  reacquireWith(acquireAgain: () => Promise<LockHandle>): void {
-    this.#acquireAgain = acquireAgain;
+  /** Sets what the first `extend` of a restored handle does. @internal */
+  confirmWith(confirmation: Confirmation): void {
+    this.#confirmation = confirmation;
   }
 
   /** Extends the lock in the background until `done` aborts or the validity ends. @internal */
@@ -216,32 +230,40 @@ export class LockHandle implements AsyncDisposable {
     void this.#keepAlive(done, this.#stalls);
   }
 
-  async #extend(acquireAgain?: () => Promise<LockHandle>): Promise<void> {
-    const { servers, timeoutMs } = this.#host;
-    const leftMs = this.#deadline === undefined ? Infinity : this.remainingMs();
-    if (this.#end !== undefined) this.assertHeld();
-    const withinMs = Math.min(timeoutMs, leftMs);
-    // A restored handle has at most its TTL left.
-    const remainingMs = (): number => (leftMs === Infinity ? this.#state.ttlMs || Infinity : this.#enforceDeadline());
-    const request = { ...this.#state.lock, ttlMs: this.#state.ttlMs };
+  async #extend({ acquireAgain, move }: Confirmation = {}): Promise<void> {
+    if (this.#deadline !== undefined || this.#end !== undefined) this.assertHeld();
     try {
-      const plan = { withinMs, callMs: Math.min(timeoutMs, Math.max(MIN_CALL_MS, leftMs)), remainingMs };
-      // If a server is slow, `overlap` also sends the request to the next one. `callMs` limits each of those calls.
-      const { result, sentAt } = await servers.overlap(plan, (server, limits) => server.extend(request, limits));
-      // A late copy of the `Acquire` can get the key a new lease after this one has ended.
-      this.#isSuperseded ||= result.token !== BigInt(this.#state.token);
-      if (this.#isSuperseded) throw new HoldfastError('LEASE_LOST', 'the key holds another lease', false);
-      this.#confirm(sentAt, result);
+      if (move === undefined) await this.#extendKey();
+      else await this.#continueAs(await move());
     } catch (error) {
       if (!(error instanceof HoldfastError && error.code === 'LEASE_LOST')) throw error;
-      if (acquireAgain !== undefined && this.#end === undefined) await this.#takeOver(await acquireAgain());
-      else this.#finish('expired', 'it expired, was released or revoked, or belongs to another identity');
+      this.#isSuperseded ||= move !== undefined;
+      if (acquireAgain !== undefined && this.#end === undefined) {
+        await this.#continueAs(await acquireAgain());
+        this.#isReacquired = this.#end === undefined;
+      } else this.#finish('expired', move === undefined ? ENDED : NOT_MOVED);
     }
     this.assertHeld();
   }
 
-  /** Continues with a new lock, or releases it if this handle was released or handed off during the wait. */
-  async #takeOver(replacement: LockHandle): Promise<void> {
+  async #extendKey(): Promise<void> {
+    const { servers, timeoutMs } = this.#host;
+    const leftMs = this.#deadline === undefined ? Infinity : this.remainingMs();
+    const withinMs = Math.min(timeoutMs, leftMs);
+    // A restored handle has at most its TTL left.
+    const remainingMs = (): number => (leftMs === Infinity ? this.#state.ttlMs || Infinity : this.#enforceDeadline());
+    const request = { ...this.#state.lock, ttlMs: this.#state.ttlMs };
+    const plan = { withinMs, callMs: Math.min(timeoutMs, Math.max(MIN_CALL_MS, leftMs)), remainingMs };
+    // If a server is slow, `overlap` also sends the request to the next one. `callMs` limits each of those calls.
+    const { result, sentAt } = await servers.overlap(plan, (server, limits) => server.extend(request, limits));
+    // A late copy of the `Acquire` can get the key a new lease after this one has ended.
+    this.#isSuperseded ||= result.token !== BigInt(this.#state.token);
+    if (this.#isSuperseded) throw new HoldfastError('LEASE_LOST', 'the key holds another lease', false);
+    this.#confirm({ ...result, sentAt });
+  }
+
+  /** Continues with a new key or lock, or releases it if this handle was released or handed off during the call. */
+  async #continueAs(replacement: LockHandle): Promise<void> {
     if (this.#end !== undefined) return void (await replacement.release());
     this.#state = replacement.#state;
     this.#deadline = replacement.#deadline;
@@ -249,12 +271,11 @@ export class LockHandle implements AsyncDisposable {
     this.#longestMs = replacement.#longestMs;
     this.#revokeRequested = replacement.#revokeRequested;
     this.#isSuperseded = false;
-    this.#isReacquired = true;
   }
 
   /**
    * Ends this handle without releasing the lock, and returns the text that `LockClient.restore` accepts. **The text is
-   * a secret**: every caller with the same identity can use it to extend or release the lock.
+   * a secret**: every caller with the same identity can use it to take over or release the lock.
    *
    * @throws LeaseLostError if the lock has ended.
    */
@@ -263,7 +284,8 @@ export class LockHandle implements AsyncDisposable {
     if (this.#deadline !== undefined || this.#end !== undefined) this.assertHeld();
     this.#isHandedOff = true;
     this.#finish('released', 'it was handed off, and only the restored handle may use it');
-    return formatHandle(this.#state);
+    const validMs = Math.max(this.#longestMs, this.#state.validMs ?? 0);
+    return formatHandle(this.#state.ttlMs === 0 && validMs > 0 ? { ...this.#state, validMs } : this.#state);
   }
 
   /**
@@ -293,7 +315,8 @@ export class LockHandle implements AsyncDisposable {
 
   /**
    * Releases the lock, even if this handle is no longer valid. Idempotent, and never rejects. Does nothing after
-   * `handOff`. Resolves with `unknown` if no server confirmed the release; the lock then expires.
+   * `handOff`, or if another handle has taken the lock over. Resolves with `unknown` if no server confirmed the release;
+   * the lock then expires.
    */
   release(): Promise<'released' | 'unknown' | 'handedOff'> {
     return this.#release();
@@ -343,7 +366,7 @@ export class LockHandle implements AsyncDisposable {
     return { name: this.name, id: this.id, token: this.#state.token, remainingMs: Math.floor(this.remainingMs()) };
   }
 
-  #confirm(sentAt: SentAt, { revokeRequested, validMs }: Extension): void {
+  #confirm({ revokeRequested, sentAt, validMs }: Validity): void {
     this.#revokeRequested ||= revokeRequested;
     // An answer that arrives after the deadline must not revive a handle whose work may have been aborted.
     this.#enforceDeadline();

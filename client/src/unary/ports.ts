@@ -52,6 +52,14 @@ export interface LockServer {
   release(request: ReleaseFields, limits: CallLimits): Promise<boolean>;
 }
 
+/** The call with which a restored handle takes its lock over. The command's steps share their handle, and need none. */
+export interface LockMover {
+  move(request: MoveFields, limits: CallLimits): Promise<Pick<Extension, 'validMs'>>;
+}
+
+/** A lock to move to `newKey`, with its decimal fencing token. */
+export type MoveFields = LockFields & { readonly newKey: string; readonly token: string; readonly ttlMs: number };
+
 /** A lock to release. `lost` is set if its holder has lost it, so that the servers count it as lost. */
 export type ReleaseFields = LockFields & { readonly lost?: true };
 

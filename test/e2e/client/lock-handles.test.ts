@@ -123,7 +123,10 @@ describe('lock handles at one server', () => {
     const handle = first.handOff();
     await locks.restore(handle).release();
     await using _second = await new LockClient(server.httpUrl).acquire('replayed');
-    for (const call of [() => locks.restore(handle).extend(), () => locks.tryAcquire('replayed')]) {
+    for (const call of [
+      () => locks.restore(handle, { takeOver: false }).extend(),
+      () => locks.tryAcquire('replayed'),
+    ]) {
       expect(String(await call().catch((error) => error))).to.include('replayed response');
     }
   });

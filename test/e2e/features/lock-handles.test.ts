@@ -5,6 +5,7 @@ import { LeaseLostError, LockClient, WaitTimeoutError } from '@holdfast/client/f
 import { expect } from 'chai';
 import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { feature } from '#support/features/feature.js';
+import { LockCaller } from '#support/wire/lock-caller.js';
 
 const failureOf = (call: Promise<unknown>): Promise<unknown> => call.catch((error: unknown) => error);
 
@@ -40,6 +41,46 @@ feature('lock handles', (deployment) => {
     expect(await restored.using((lock) => lock.token)).to.equal(token);
     expect(await client.holders(name)).to.deep.equal([]);
     expect(await failureOf(locks.restore(text).using(() => 'ran'))).to.be.instanceOf(LeaseLostError);
+  });
+
+  it('go to one of two workers that restore the same text, whose release frees nothing (S1)', async () => {
+    const workers = [0, 1].map((index) => new LockClient(deployment.replica(index).httpUrl, { timeoutMs: 20_000 }));
+    for (const [wanted, mode] of [
+      [name, 'exclusive'],
+      [name, 'shared'],
+      [[name, `${name}/b`], 'exclusive'],
+      [{ name, of: 3, permits: 2 }, 'exclusive'],
+    ] as const) {
+      const lock = await locks.acquire(wanted, { mode });
+      const { id, slots, token } = lock;
+      let text = lock.handOff();
+      for (const _ of ['from the producer', 'from a worker']) {
+        const handles = workers.map((worker) => worker.restore(text));
+        const failures = await Promise.all(handles.map((handle) => failureOf(handle.extend())));
+        const [winner, loser] = failures[0] === undefined ? handles : handles.toReversed();
+        expect(failures.find(Boolean)).to.be.instanceOf(LeaseLostError);
+        expect(String(failures.find(Boolean))).to.match(/new text from handOff.*reacquire/);
+        await Promise.all([loser.release(), locks.restore(text).release()]);
+        expect(await locks.tryAcquire(wanted)).to.equal(undefined);
+        await winner.extend();
+        expect([winner.id, winner.slots, winner.token]).to.deep.equal([id, slots, token]);
+        text = winner.handOff();
+      }
+      await locks.restore(text).release();
+      await (await locks.acquire(wanted, { waitMs: 10_000 })).release();
+    }
+  });
+
+  it('move to one of two new keys over gRPC, and refuse a move without its fields', async () => {
+    const caller = new LockCaller(deployment.address);
+    const lock = { names: [name], key: randomUUID() };
+    const { token } = await caller.call('Acquire', lock);
+    const move = (fields: object) => caller.call('Move', { ...lock, token, new_key: randomUUID(), ...fields });
+    const refusals = await Promise.all([{ new_key: 'short' }, { new_key: lock.key }, { token: 0 }].map(move));
+    const answers = await Promise.all([{}, {}].map(move));
+    caller.close();
+    expect(refusals.map(({ reason }) => reason)).to.deep.equal(['FIELD_INVALID', 'FIELD_INVALID', 'FIELD_INVALID']);
+    expect(answers.map(({ reason }) => reason)).to.have.members([undefined, 'LEASE_LOST']);
   });
 
   it('hold read locks, permits and several names, and list their holders', async () => {
@@ -117,7 +158,8 @@ feature('lock handles', (deployment) => {
         throw new TypeError('fetch failed');
       },
     });
-    const lock = await unreliable.acquire(name);
+    const lock = unreliable.restore((await unreliable.acquire(name)).handOff());
+    await lock.extend();
     await lock.extend();
     expect((await locks.holders(name))[0]?.token).to.equal(lock.token);
     expect(await lock.release()).to.equal('released');
@@ -129,7 +171,7 @@ feature('lock handles', (deployment) => {
     expect(acquired.stderr).not.to.include(handle);
     expect(await deployment.cli('acquire', name, '--ttl', '50s')).to.include({ code: 75, stdout: '' });
     expect(await deployment.cli('extend', handle)).to.include({ code: 0, stdout: `${token}\n` });
-    await locks.restore(handle).extend();
+    await locks.restore(handle, { takeOver: false }).extend();
     expect(await deployment.cli('release', handle)).to.include({ code: 0, stderr: '' });
     expect(await deployment.cli('extend', handle)).to.include({ code: 76, stdout: '' });
     const again = await deployment.cli('release', handle);

@@ -37,7 +37,7 @@ feature('locks that outlive a process', (deployment) => {
     const { token } = lock;
     const text = lock.handOff();
     // This keeps the lock while the command starts, however slowly.
-    const running = await locks.restore(text).using(async (kept) => {
+    const running = await locks.restore(text, { takeOver: false }).using(async (kept) => {
       const started = step(text, name, '--', 'sh', '-c', 'echo "token $HOLDFAST_TOKEN"; exec sleep 600');
       await started.wrote(`token ${token}`);
       kept.handOff();
@@ -130,7 +130,7 @@ feature('locks that outlive a process', (deployment) => {
     });
     await abandoned.release();
     const rivalText = rival.handOff();
-    const inUse = locks.restore(rivalText, REACQUIRE);
+    const inUse = locks.restore(rivalText, { ...REACQUIRE, takeOver: false });
     await inUse.extend();
     await locks.restore(rivalText).release();
     expect(await waiting).to.be.instanceOf(LeaseLostError);

@@ -129,7 +129,7 @@ for (const [storeName, store] of Object.entries(STORES)) {
       const expectHeldAt = async (server: ServerProcess): Promise<void> => {
         for (const client of clientsAt(server)) {
           for (const { text, token, wanted } of held) {
-            const handle = client.restore(text);
+            const handle = client.restore(text, client instanceof LockClient ? { takeOver: false } : {});
             await handle.extend();
             expect(handle.token).to.equal(token);
             expect(await client.tryAcquire(wanted), JSON.stringify(wanted)).to.equal(undefined);
@@ -152,6 +152,30 @@ for (const [storeName, store] of Object.entries(STORES)) {
       }
       await upgraded.kill('SIGKILL');
       await new LockClient(rolledBack.httpUrl).acquire('read', HOLD);
+    });
+
+    it('takes over an old handle at a new server, and says that an old server cannot (S1)', async () => {
+      const [old, upgraded] = [await start('released'), await start('current')];
+      const oldClient = new (release.fetchClient().LockClient)(old.httpUrl);
+      const [atOld, atNew] = [old, upgraded].map(({ httpUrl }) => new LockClient(httpUrl));
+      for (const [wanted, mode] of [['one'], [['a', 'b']], ['read', 'shared'], [{ name: 'pool', of: 1 }]] as const) {
+        const lock = await oldClient.acquire(wanted, { ...HOLD, mode });
+        const { token } = lock;
+        const text = lock.handOff();
+        const refusal = await atOld.restore(text, { reacquire: true }).using(String).catch(String);
+        expect(refusal).to.include('server too old');
+        const taken = atNew.restore(text);
+        await taken.extend();
+        expect(taken.token).to.equal(token);
+        const late = oldClient.restore(text);
+        expect(await late.extend().catch((error: unknown) => error)).to.include({ code: 'LEASE_LOST' });
+        await late.release();
+        expect(await oldClient.tryAcquire(wanted)).to.equal(undefined);
+        const next = taken.handOff();
+        await new (release.fetchClient().LockClient)(upgraded.httpUrl).restore(next).extend();
+        await oldClient.restore(next).release();
+        await atNew.acquire(wanted, HOLD);
+      }
     });
 
     it('revokes a named lease at an old server and no other', async () => {

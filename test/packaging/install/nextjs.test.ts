@@ -21,7 +21,8 @@ const NEXT = 'node_modules/next/dist/bin/next';
 const LOCKS = `
 import { LockClient } from '@holdfast/client/fetch';
 const locks = new LockClient(process.env.HOLDFAST_URL);
-const extend = (handle) => locks.restore(handle).extend().then(() => 'held', (error) => error.code);`;
+const extend = (handle) =>
+  locks.restore(handle, { takeOver: false }).extend().then(() => 'held', (error) => error.code);`;
 const EXTEND_ROUTE = `${LOCKS}
 export const GET = async (_, { params }) => new Response(await extend((await params).handle));`;
 

@@ -10,7 +10,8 @@ type Call = (
   done: (error: ServiceError | null, answer: Answer) => void,
 ) => { cancel(): void };
 
-type LockClient = Client & Readonly<Record<'Acquire' | 'Extend' | 'Release', Call>>;
+type Method = 'Acquire' | 'Extend' | 'Move' | 'Release';
+type LockClient = Client & Readonly<Record<Method, Call>>;
 
 /** The status of a failed call. */
 export interface Refusal {
@@ -29,11 +30,7 @@ export class LockCaller {
   }
 
   /** Returns the response, or a status with a `code` if the call fails. */
-  call(
-    operation: 'Acquire' | 'Extend' | 'Release',
-    request: object,
-    withinMs = 10_000,
-  ): Promise<Answer & Partial<Refusal>> {
+  call(operation: Method, request: object, withinMs = 10_000): Promise<Answer & Partial<Refusal>> {
     return new Promise((resolve) => {
       this.#client[operation](request, { deadline: Date.now() + withinMs }, (error, answer) => {
         if (error === null) resolve(answer);

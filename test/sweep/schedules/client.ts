@@ -21,9 +21,17 @@ export interface Lease {
   readonly slots: readonly number[];
   remainingMs(): number;
   extend(): Promise<unknown>;
-  /** Hands a lock handle off, and continues with a restored one, which is valid only after `extend`. */
-  passOn?(): void;
+  /** Hands a lock handle off. The lease is then valid only once a worker has taken it over. */
+  handOff?(): Delivery;
   release(): Promise<unknown>;
+}
+
+/** What workers can do with the text of a lock handle. Each worker prefers another server than the one before. */
+export interface Delivery {
+  /** Confirms a restored handle, and releases it if that fails. */
+  takeOver(): Promise<unknown>;
+  /** Releases a restored handle without confirming it. */
+  cancel(): Promise<unknown>;
 }
 
 /** Acquires through a real client. Resolves with `undefined` after a refusal or a failure. */

@@ -42,10 +42,13 @@ export const KINDS = {
 /**
  * `acquire` waits until it succeeds, and `try` asks once. `work` takes a quarter of the TTL. `keep` works and renews the
  * lease, and `cycle` works under one lease after another, both until a TTL after the last deviation and its pause.
- * `pass` hands a lock handle off and restores it at once, and `pass-late` restores it after its expiry. `rest` lasts
- * until a brief holder has begun to release.
+ * `pass` hands a lock handle off and restores it at once, and `pass-late` restores it after its expiry. With `pass-twice`,
+ * two workers restore it together. `pass-cancelled` adds a third that releases it, and `pass-expiring` lets the two start
+ * just before the expiry. `redeliver` gives the same text to one more worker. `rest` lasts until a brief holder has
+ * begun to release.
  */
-export type Step = 'acquire' | 'try' | 'work' | 'extend' | 'release' | 'keep' | 'cycle' | 'pass' | 'pass-late' | 'rest';
+export type Step = 'acquire' | 'try' | 'work' | 'extend' | 'release' | 'keep' | 'cycle' | 'rest' | Pass | 'redeliver';
+export type Pass = 'pass' | `pass-${'late' | 'twice' | 'cancelled' | 'expiring'}`;
 
 /** What a client does with the lock, which it releases at the end. */
 export const PLANS = {
@@ -61,6 +64,10 @@ export const PLANS = {
   cycle: ['acquire', 'cycle'],
   relay: ['acquire', 'pass'],
   stale: ['acquire', 'pass-late'],
+  race: ['acquire', 'pass-twice', 'extend'],
+  cancelled: ['acquire', 'pass-cancelled', 'extend'],
+  expiring: ['acquire', 'pass-expiring', 'extend'],
+  redelivered: ['acquire', 'pass', 'work', 'redeliver', 'work', 'redeliver'],
   long: ['acquire', 'work', 'work', 'work', 'extend', 'work', 'work'],
 } satisfies Record<string, readonly Step[]>;
 

@@ -43,6 +43,9 @@ const MIXED: readonly Cast[] = [
   ['unary/12/relay/short-reader', 'session/2/extend/reader', 'session/1/brief'],
   ['unary/balancer/stale/short', 'session/2/early'],
 ];
+const TWO_WORKERS: Cast = ['unary/12/race', 'session/2/brief'];
+const REDELIVERED: Cast = ['unary/12/redelivered'];
+const DURING_MOVE = /Move|adopt/;
 const LATECOMERS: Cast = ['unary/balancer/brief', 'session/2/later', 'session/1/later'];
 const PAYERS: readonly Cast[] = [['once/1/again'], ['once/1/decline']];
 const RIVAL_PAYERS: Cast = ['once/12/late/lookup', 'once/21/pay'];
@@ -128,6 +131,36 @@ export const SWEEPS: readonly Sweep[] = [
     each(['postgres-standby-defaults'], ['lock', 'read', 'names', 'weight'], [['session/12/long']]),
     { among: /promote/, at: /has 8/, within: 8 },
     near(1, /restart-1/),
+  ),
+  sweep('handles: two takeovers, with every kind of lock', each([...BASIC, 'redis'], ALL_KINDS, [TWO_WORKERS])),
+  sweep('handles: two takeovers, and one fault', each(BASIC, ['lock', 'read', 'permit'], [['unary/12/race']]), {
+    among: FAULT,
+    at: DURING_MOVE,
+  }),
+  sweep(
+    'handles: two takeovers that split the Redis nodes',
+    each(['redis', 'redis-degraded'], ['lock', 'read'], [['unary/12/race']]),
+    { among: /delay/, at: /S\d > n\d adopt/ },
+  ),
+  sweep(
+    'handles: two takeovers, and a release',
+    each(BASIC, ['lock', 'names'], [['unary/12/cancelled', 'session/2/brief']]),
+    { among: /delay|hold/, at: /Move|Release|adopt|release/ },
+  ),
+  sweep('handles: two takeovers, and the expiry', each(BASIC, ['lock'], [['unary/12/expiring', 'session/2/brief']]), {
+    among: /slow|hold/,
+    at: DURING_MOVE,
+  }),
+  sweep('handles: two takeovers, and a revocation', each(BASIC, ['lock', 'read'], [TWO_WORKERS]), /revoke/),
+  sweep(
+    'handles: a second delivery after a new primary or a restart',
+    each([...CHANGING, 'embedded', 'embedded-deferring'], ['lock'], [REDELIVERED]),
+    /promote|reconfigure|restart/,
+  ),
+  sweep(
+    'handles: a second delivery after a failover that undoes the takeover',
+    each(['postgres-standby'], ['lock', 'read', 'permit'], [REDELIVERED]),
+    { among: /failover/, at: /has 8|Move/ },
   ),
   sweep(
     'a revocation between two restarts',

@@ -1,8 +1,15 @@
-import { AcquireRequest, ExtendRequest, ReleaseRequest, ReleaseResponse_Outcome } from '@holdfast/protocol';
+import {
+  AcquireRequest,
+  ExtendRequest,
+  MoveRequest,
+  ReleaseRequest,
+  ReleaseResponse_Outcome,
+} from '@holdfast/protocol';
 import { HoldfastError, UnavailableError } from '../../../client/src/errors.js';
 import { errorFromUnaryFailure } from '../../../client/src/session/failures.js';
 import { acquireLock } from '../../../client/src/unary/acquire-lock.js';
-import type { CallLimits, LockServer, Runtime } from '../../../client/src/unary/ports.js';
+import type { LockHandle } from '../../../client/src/unary/lock-handle.js';
+import type { CallLimits, LockMover, LockServer, Runtime } from '../../../client/src/unary/ports.js';
 import { restoreLock } from '../../../client/src/unary/restore-lock.js';
 import { ServerRotation } from '../../../client/src/unary/server-rotation.js';
 import type { Answer, CallContext } from '../../../server/src/handlers/handler.js';
@@ -25,11 +32,13 @@ export function unaryClient(run: Run, route: Route): Acquire {
     sleep: (delayMs: number) => run.sleep(delayMs),
     newKey: () => `7c9e6679-7425-40de-944b-e07fc1f${route.who.toLowerCase()}${1_000 + keys++}`,
   });
-  const servers = new ServerRotation(
-    route.targets.map((target) => lockServer(run, route, target)),
-    runtime,
-  );
-  const host = { servers, runtime, timeoutMs: TIMEOUT_MS, namespace: '', clientName: route.who };
+  const [host, otherHost] = [route.targets, route.targets.toReversed()].map((targets) => {
+    const servers = new ServerRotation(
+      targets.map((target) => lockServer(run, route, target)),
+      runtime,
+    );
+    return { servers, runtime, timeoutMs: TIMEOUT_MS, namespace: '', clientName: route.who };
+  });
   return async ({ holdLeastMs, isShared, names, permitsOf, ttlMs, weight }, waitMs) => {
     const wanted = permitsOf === undefined ? names : { name: names.join(), of: permitsOf, permits: weight };
     const mode = isShared ? 'shared' : undefined;
@@ -41,8 +50,21 @@ export function unaryClient(run: Run, route: Route): Acquire {
       slots: handle.slots,
       remainingMs: () => handle.remainingMs(),
       extend: () => handle.extend().catch(expected),
-      passOn() {
-        handle = restoreLock(host, handle.handOff());
+      handOff() {
+        const text = handle.handOff();
+        let workers = 0;
+        const restore = (): LockHandle => restoreLock(workers++ % 2 === 0 ? host : otherHost, text);
+        return {
+          async takeOver() {
+            const restored = restore();
+            await restored.extend().catch(expected);
+            if (restored.remainingMs() === 0) return await restored.release();
+            if (handle.remainingMs() > 0) run.fail(`two holders: two workers with the handle of ${route.who}`);
+            handle = restored;
+            return undefined;
+          },
+          cancel: () => restore().release(),
+        };
       },
       release: () => handle.release(),
     };
@@ -54,7 +76,7 @@ function expected(error: unknown): undefined {
   throw error;
 }
 
-function lockServer(run: Run, route: Route, target: () => Server): LockServer {
+function lockServer(run: Run, route: Route, target: () => Server): LockServer & LockMover {
   const call = <Response>(method: string, { timeoutMs }: CallLimits, serve: Serve<Response>) =>
     new Promise<Response>((resolve, reject) => {
       if (route.isCut) return reject(BROKEN);
@@ -104,6 +126,11 @@ function lockServer(run: Run, route: Route, target: () => Server): LockServer {
         validMs: Number(answer.validMs),
         revokeRequested: answer.revokeRequested === true,
       };
+    },
+    async move(fields, limits) {
+      const request = MoveRequest.fromPartial({ ...wire(fields), token: BigInt(fields.token) });
+      const { validMs } = await call('Move', limits, (locks, context) => locks.move(request, context));
+      return { validMs: Number(validMs) };
     },
     async release(fields, limits) {
       const request = ReleaseRequest.fromPartial(wire(fields));

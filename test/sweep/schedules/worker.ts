@@ -1,9 +1,10 @@
+import assert from 'node:assert/strict';
 import { permitsKey, resourceKey, slotKey } from '../../../server/src/core/names.js';
 import { Allowance } from './allowance.js';
-import type { Acquire, Kind, Lease } from './client.js';
+import type { Acquire, Delivery, Kind, Lease } from './client.js';
 import type { Oracle } from './oracle.js';
 import { ignore, RETRY_MS, type Run } from './run.js';
-import type { Step } from './scenarios.js';
+import type { Pass, Step } from './scenarios.js';
 
 export const NAME = resourceKey('default', 'a');
 /** How long a client uses a lease before its next step, in which the held messages arrive. */
@@ -15,6 +16,7 @@ const GRACE_MS = 1_000;
 export class Worker {
   readonly #holds: Allowance;
   #lease: Lease | undefined;
+  #delivery: Delivery | undefined;
   #grantedMs = 0;
   /** Until when the client can expect its lease to last. */
   #expectedMs = 0;
@@ -43,7 +45,8 @@ export class Worker {
     else if (step === 'try') this.#use(await this.acquire(this.kind, 0));
     else if (lease === undefined || lease.remainingMs() <= 0) return;
     else if (step === 'extend') await lease.extend();
-    else if (step.startsWith('pass')) await this.#pass(lease, step === 'pass-late');
+    else if (step === 'redeliver') await this.#delivery?.takeOver();
+    else if (step !== 'work') await this.#pass(lease, step);
     const halfMs = (step === 'work' ? run.ttlMs / 4 : USE_MS) / 2;
     await run.sleep(halfMs);
     run.choose(`${this.who} has ${Math.round((8 * (this.#lease?.remainingMs() ?? 0)) / run.ttlMs)}/8 of the TTL left`);
@@ -51,14 +54,23 @@ export class Worker {
     this.#checkLease();
   }
 
-  async #pass(lease: Lease, isLate: boolean): Promise<void> {
+  async #pass(lease: Lease, step: Pass): Promise<void> {
     const { run } = this;
     const { ttlMs = run.ttlMs } = this.kind;
-    lease.passOn?.();
-    if (isLate) await run.sleep(1.25 * ttlMs);
-    await lease.extend();
+    const leftMs = lease.remainingMs();
+    const delivery = lease.handOff?.();
+    assert(delivery, 'only a lock handle can be passed on');
+    this.#delivery = delivery;
+    if (step === 'pass-late') await run.sleep(1.25 * ttlMs);
+    // A slow message then arrives after the expiry.
+    if (step === 'pass-expiring') await run.sleep(leftMs);
+    const calls = [delivery.takeOver()];
+    if (step === 'pass-cancelled') calls.push(delivery.cancel());
+    if (step !== 'pass' && step !== 'pass-late') calls.push(delivery.takeOver());
+    await Promise.all(calls);
+    if (step === 'pass-expiring') this.#expectedMs = Infinity;
     // A restored handle has no validity to fall back on if a fault fails its first extension.
-    if (run.pauses.appliesSince(this.#grantedMs)) this.#expectedMs = 0;
+    if (step === 'pass-cancelled' || run.pauses.appliesSince(this.#grantedMs)) this.#expectedMs = 0;
   }
 
   #checkLease(): void {

@@ -5,10 +5,10 @@ import { ServerRecords } from '../../../client/src/once/server-records.js';
 import { errorFromFailure } from '../../../client/src/session/failures.js';
 import type { Failure } from '../../../client/src/session/ports.js';
 import type { IntentCalls } from '../../../client/src/transport/intent-calls.js';
-import { type AcquireHost, acquireLock } from '../../../client/src/unary/acquire-lock.js';
+import { acquireLock } from '../../../client/src/unary/acquire-lock.js';
 import type { LockHandle } from '../../../client/src/unary/lock-handle.js';
-import type { LockServer, Runtime } from '../../../client/src/unary/ports.js';
-import { restoreLock } from '../../../client/src/unary/restore-lock.js';
+import type { LockMover, LockServer, Runtime } from '../../../client/src/unary/ports.js';
+import { type RestoreHost, restoreLock } from '../../../client/src/unary/restore-lock.js';
 import { ServerRotation } from '../../../client/src/unary/server-rotation.js';
 
 const TTL_MS = 3_000;
@@ -45,23 +45,24 @@ describe('the retries of lock handles', () => {
     };
   });
 
-  function hostOf(behaviours: readonly Behaviour[], acquire: LockServer['acquire'] = async () => GRANT): AcquireHost {
-    const servers = behaviours.map(
-      (behave, index): LockServer => ({
-        acquire,
-        release: async () => true,
-        async extend(_request, { signal, timeoutMs }) {
-          const outcome = behave(calls.filter((each) => each === index).length);
-          calls.push(index);
-          if (outcome instanceof HoldfastError) throw outcome;
-          openCalls += 1;
-          await runtime.sleep(Math.min(outcome, timeoutMs), signal);
-          openCalls -= 1;
-          if (outcome > timeoutMs || signal?.aborted) throw new UnavailableError('no answer');
-          return GRANT;
-        },
-      }),
-    );
+  function hostOf(behaviours: readonly Behaviour[], acquire: LockServer['acquire'] = async () => GRANT): RestoreHost {
+    const servers = behaviours.map((behave, index): LockServer & LockMover => ({
+      acquire,
+      move(request, limits) {
+        return this.extend(request, limits);
+      },
+      release: async () => true,
+      async extend(_request, { signal, timeoutMs }) {
+        const outcome = behave(calls.filter((each) => each === index).length);
+        calls.push(index);
+        if (outcome instanceof HoldfastError) throw outcome;
+        openCalls += 1;
+        await runtime.sleep(Math.min(outcome, timeoutMs), signal);
+        openCalls -= 1;
+        if (outcome > timeoutMs || signal?.aborted) throw new UnavailableError('no answer');
+        return GRANT;
+      },
+    }));
     return { servers: new ServerRotation(servers, runtime), runtime, timeoutMs: 5_000, namespace: '', clientName: '' };
   }
 
@@ -74,8 +75,9 @@ describe('the retries of lock handles', () => {
     return lock.remainingMs() > 0;
   }
 
-  function hostWith(calls: Partial<LockServer>): AcquireHost {
-    const server = { acquire: async () => GRANT, extend: async () => GRANT, release: async () => true, ...calls };
+  function hostWith(calls: Partial<LockServer & LockMover>): RestoreHost {
+    const grant = async () => GRANT;
+    const server = { acquire: grant, extend: grant, move: grant, release: async () => true, ...calls };
     return { ...hostOf([]), servers: new ServerRotation([server], runtime) };
   }
 
@@ -87,8 +89,57 @@ describe('the retries of lock handles', () => {
     token = 2n;
     expect(await keeps(lock, TTL_MS / 2)).to.equal(false);
     expect([await lock.release(), releases]).to.deep.equal(['released', 0]);
-    const replaced = restoreLock(host, (await acquireLock(host, 'a')).handOff(), { reacquire: true });
+    const replaced = restoreLock(host, (await acquireLock(host, 'a')).handOff(), { reacquire: true, takeOver: false });
     expect([await replaced.using(({ reacquired }) => reacquired), releases]).to.deep.equal([true, 1]);
+  });
+
+  /** Restores a handle with the key `key 0`, and lists the keys that its moves and releases name. */
+  async function restoredWith(move: () => Promise<typeof GRANT>): Promise<{ lock: LockHandle; sent: Set<string> }> {
+    let keys = 0;
+    runtime.newKey = () => `key ${keys++}`;
+    const sent = new Set<string>();
+    const host = hostWith({
+      move: ({ key, newKey }) => sent.add(`move ${key} to ${newKey}`) && move(),
+      release: async ({ key }) => sent.add(`release ${key}`).size > 0,
+    });
+    return { lock: restoreLock(host, (await acquireLock(host, 'a')).handOff()), sent };
+  }
+
+  it('repeat a move with one new key, and release that key if no answer comes', async () => {
+    const { lock, sent } = await restoredWith(() => Promise.reject(new UnavailableError('connection reset')));
+    const failures = Promise.allSettled([lock.extend(), lock.extend()]);
+    await clock.advance(10_000);
+    expect(await failures).to.have.nested.property('[1].reason.code', 'UNAVAILABLE');
+    expect([...sent]).to.deep.equal(['move key 0 to key 1', 'release key 1']);
+  });
+
+  it('release only their own new key after a move that is refused (S4)', async () => {
+    const { lock, sent } = await restoredWith(() => Promise.reject(new HoldfastError('LEASE_LOST', 'gone', false)));
+    expect(await lock.extend().catch((error: unknown) => error)).to.be.instanceOf(LeaseLostError);
+    await lock.release();
+    expect([...sent]).to.deep.equal(['move key 0 to key 1', 'release key 1']);
+  });
+
+  it('release the new key of a move that is answered after the release', async () => {
+    const { lock, sent } = await restoredWith(() => runtime.sleep(10, undefined).then(() => GRANT));
+    const failure = lock.extend().catch((error: unknown) => error);
+    await lock.release();
+    await clock.advance(10);
+    expect(await failure).to.be.instanceOf(LeaseLostError);
+    expect([...sent]).to.have.members(['move key 0 to key 1', 'release key 0', 'release key 1']);
+  });
+
+  it("wait by default until a crashed worker's lock has ended, also with the server's default TTL", async () => {
+    const waitsMs: number[] = [];
+    const host = hostWith({
+      acquire: async ({ waitMs }) => ({ ...GRANT, validMs: waitsMs.push(waitMs) && 200_000 }),
+      move: () => Promise.reject(new HoldfastError('LEASE_LOST', 'gone', false)),
+    });
+    for (const options of [{ ttlMs: 100_000 }, {}, { ttlMs: 1_000, holdLeastMs: 300_000 }]) {
+      const text = (await acquireLock(host, 'a', { ...options, waitMs: 0 })).handOff();
+      await restoreLock(host, restoreLock(host, text).handOff(), { reacquire: true }).extend();
+    }
+    expect(waitsMs.filter(Boolean)).to.deep.equal([130_000, 230_000, 330_000]);
   });
 
   it('end an `await using` block with a loss that no error has shown to it', async () => {

@@ -181,6 +181,7 @@ export class DishonestClient {
       ...Object.entries({
         acquire,
         extend: lock,
+        move: { ...lock, newKey: '2b9f6c04-e7a1-4d58-93c6-f01e8a7d35b2', token: attempt.token },
         release: lock,
         ...records,
         settle: { attempt, outcome, clientName: text },
