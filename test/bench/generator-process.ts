@@ -8,6 +8,7 @@ import {
   JAVA,
   JAVA_DRIVERS,
   PYTHON_GENERATOR,
+  PYTHON_PEERS,
   PYTHON_SDK,
   providePython,
 } from './project-files.js';
@@ -22,7 +23,8 @@ export class GeneratorProcess {
   readonly #lines: string[] = [];
 
   private constructor(driver: DriverName) {
-    const env = { ...process.env, PYTHONPATH: PYTHON_SDK, PYTHONDONTWRITEBYTECODE: '1' };
+    const sdk = process.env['BENCH_PYTHON_SDK'] ?? PYTHON_SDK;
+    const env = { ...process.env, PYTHONPATH: `${sdk}:${PYTHON_PEERS}`, PYTHONDONTWRITEBYTECODE: '1' };
     this.#child = new Child([...commandOf(driver), driver], { env, stdio: ['pipe', 'pipe', 'inherit'] });
     this.#child.onLine('stdout', (line) => this.#lines.push(line));
   }

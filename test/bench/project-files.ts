@@ -1,4 +1,5 @@
 import { execFileSync } from 'node:child_process';
+import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { ROOT } from '../support/project-root.js';
 
@@ -15,6 +16,7 @@ export const OUTAGES_PAGE = join(ROOT, 'docs/operations/outages.md');
 export const CHART = join(ROOT, 'docs/reference/benchmarks.svg');
 export const PYTHON_GENERATOR = join(ROOT, 'test/bench/python/generator.py');
 export const PYTHON_SDK = join(ROOT, 'sdks/python/src');
+export const PYTHON_PEERS = join(ROOT, '.tools/bench/python');
 /** Provides the program below, and its argument file for each driver in the folder. */
 export const JAVA_BUILD = join(ROOT, 'test/bench/java/build');
 export const JAVA = join(ROOT, 'build/conda/java/bin/java');
@@ -27,8 +29,13 @@ export const DEBIAN_ETCD = join(ROOT, '.tools/bench/usr/bin/etcd');
 /** Data directories of ours and the peer, side by side on one disk; ignored by git. */
 export const SCRATCH = join(ROOT, 'build/bench');
 
-/** Installs Python with the SDK's dependencies and redis-py where necessary, and returns the interpreter. */
+/** Installs Python with the SDK's dependencies and the other clients where necessary, and returns the interpreter. */
 export function providePython(): string {
-  const script = join(ROOT, 'scripts/tools/python-env');
-  return join(execFileSync(script, { encoding: 'utf8', stdio: ['ignore', 'pipe', 'inherit'] }).trim(), 'bin/python');
+  const run = (program: string, ...args: string[]): string =>
+    execFileSync(program, args, { encoding: 'utf8', stdio: ['ignore', 'pipe', 'inherit'] }).trim();
+  const python = join(run(join(ROOT, 'scripts/tools/python-env')), 'bin/python');
+  if (!existsSync(PYTHON_PEERS)) {
+    run(python, '-m', 'pip', 'install', '--no-deps', '--target', PYTHON_PEERS, 'etcd3==0.12.0', 'tenacity==9.3.0');
+  }
+  return python;
 }

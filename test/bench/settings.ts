@@ -24,6 +24,7 @@ export function readSettings(environment: Readonly<Record<string, string | undef
   if (!(seconds > 0) || seconds > MAX_SECONDS) {
     throw new Error(`BENCH_SECONDS is ${JSON.stringify(text)}; it must be a number above 0, at most ${MAX_SECONDS}`);
   }
-  const publishes = seconds === DEFAULT_SECONDS && systems === '' && !environment['BENCH_GO_PROFILES'];
+  const isAltered = environment['BENCH_GO_PROFILES'] || environment['BENCH_PYTHON_SDK'];
+  const publishes = seconds === DEFAULT_SECONDS && systems === '' && !isAltered;
   return { seconds, rows: new RegExp(rows), systems: new RegExp(systems), publishes };
 }

@@ -14,7 +14,7 @@ export const DRIVERS = {
 type GoDriver = 'etcd-transaction' | 'etcd-mutex' | 'go-grpc' | 'go-http' | 'unary-grpc' | 'unary-http';
 
 /** The drivers of `python/generator.py`. */
-type PythonDriver = 'python-sdk' | 'python-redis';
+type PythonDriver = 'python-sdk' | 'python-asyncio' | 'python-redis' | 'python-etcd3';
 
 /** The drivers of `java/bench`. */
 type JavaDriver = 'java-sdk' | 'java-jetcd' | 'java-redisson';

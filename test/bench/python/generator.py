@@ -1,61 +1,101 @@
-"""The load generator for Python's locks, with one process and one thread for each client. Its argument names a driver.
+"""The load generator for Python's locks, with one process for each client. Its argument names a driver.
 
 It reads the jobs and writes the reports of ../generator/job.ts, as lines of JSON. Its clients stay connected.
 """
 
+import asyncio
 import json
 import os
 import sys
 import time
 from collections.abc import Callable
-from concurrent.futures import ProcessPoolExecutor
-from contextlib import AbstractContextManager
-from functools import cache
+from concurrent.futures import ProcessPoolExecutor, ThreadPoolExecutor
+from functools import cache, partial
 from typing import Any
 
 TTL = 30
 
-NewLock = Callable[[], AbstractContextManager[Any]]
+# Takes a name, and returns a context manager.
+type NewLock = Callable[[str], Any]
 
 
-def holdfast_locks(target: str, name: str) -> NewLock:
+def holdfast_locks(target: str) -> NewLock:
     import holdfast
 
-    client = holdfast.Client(target)
-    return lambda: client.lock(name)
+    return holdfast.Client(target).lock
 
 
-def redis_locks(target: str, name: str) -> NewLock:
+def holdfast_async_locks(target: str) -> NewLock:
+    import holdfast
+
+    return holdfast.AsyncClient(target).lock
+
+
+def redis_locks(target: str) -> NewLock:
     import redis
 
-    client = redis.Redis.from_url(f"redis://{target}")
-    return lambda: client.lock(name, timeout=TTL)
+    return partial(redis.Redis.from_url(f"redis://{target}").lock, timeout=TTL)
 
 
-DRIVERS = {"python-sdk": holdfast_locks, "python-redis": redis_locks}
+def etcd_locks(target: str) -> NewLock:
+    import etcd3_stubs
+
+    etcd3_stubs.install()
+    import etcd3
+
+    host, port = target.split(":")
+    return partial(etcd3.client(host, int(port), grpc_options=[("grpc.enable_http_proxy", 0)]).lock, ttl=TTL)
+
+
+DRIVERS = {
+    "python-sdk": holdfast_locks,
+    "python-asyncio": holdfast_async_locks,
+    "python-redis": redis_locks,
+    "python-etcd3": etcd_locks,
+}
 
 
 @cache
 def locks_of_process(target: str) -> NewLock:
-    return DRIVERS[sys.argv[1]](target, f"bench/own/{os.getpid()}")
+    return DRIVERS[sys.argv[1]](target)
 
 
-def repeat(target: str, duration_ms: float, count: float) -> list[float]:
-    """Takes at least `count` locks, for at least that long. Returns the milliseconds that each took."""
-    new_lock = locks_of_process(target)
-    latencies: list[float] = []
+def repeat(target: str, in_flight: int, duration_ms: float, count: float) -> list[list[float]]:
+    """Takes at least `count` locks, for at least that long. Returns their milliseconds, for each thread or task."""
+    new_lock, names = locks_of_process(target), [f"bench/own/{os.getpid()}/{index}" for index in range(in_flight)]
     end = time.perf_counter() + duration_ms / 1000
-    while (begun := time.perf_counter()) < end or len(latencies) < count:
-        with new_lock():
-            pass
-        latencies.append((time.perf_counter() - begun) * 1000)
-    return latencies
+
+    def work(name: str) -> list[float]:
+        latencies: list[float] = []
+        while (begun := time.perf_counter()) < end or len(latencies) < count / in_flight:
+            with new_lock(name):
+                pass
+            latencies.append((time.perf_counter() - begun) * 1000)
+        return latencies
+
+    async def work_async(name: str) -> list[float]:
+        latencies: list[float] = []
+        while (begun := time.perf_counter()) < end or len(latencies) < count / in_flight:
+            async with new_lock(name):
+                pass
+            latencies.append((time.perf_counter() - begun) * 1000)
+        return latencies
+
+    async def run_tasks() -> list[list[float]]:
+        return await asyncio.gather(*map(work_async, names))
+
+    if sys.argv[1] == "python-asyncio":
+        return asyncio.run(run_tasks())
+    with ThreadPoolExecutor(in_flight) as threads:
+        return list(threads.map(work, names))
 
 
-def measure(workers: list[ProcessPoolExecutor], target: str, window: dict[str, Any]) -> dict[str, float]:
+def measure(workers: list[ProcessPoolExecutor], job: dict[str, Any]) -> dict[str, float]:
+    target, in_flight, window = job["target"], job["load"]["inFlight"], job["window"]
+
     def run_all(duration_ms: float, count: int) -> list[list[float]]:
-        runs = [worker.submit(repeat, target, duration_ms, count / len(workers)) for worker in workers]
-        return [run.result() for run in runs]
+        runs = [worker.submit(repeat, target, in_flight, duration_ms, count / len(workers)) for worker in workers]
+        return [latencies for run in runs for latencies in run.result()]
 
     run_all(window["warmUpMs"], window.get("warmUpOperations", 0))
     report("window-opened")
@@ -79,7 +119,7 @@ def main() -> None:
     workers: list[ProcessPoolExecutor] = []
     for job in map(json.loads, sys.stdin):
         workers = workers or [ProcessPoolExecutor(1) for _ in range(job["load"]["clients"])]
-        report("measured", measure(workers, job["target"], job["window"]))
+        report("measured", measure(workers, job))
 
 
 if __name__ == "__main__":

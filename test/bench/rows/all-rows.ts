@@ -15,7 +15,7 @@ import {
   NODE_REDLOCK,
   POSTGRES,
   POSTGRES_REPLICAS,
-  PYTHON_CLIENTS,
+  pythonClients,
   REDIS,
   REDIS_REPLICAS,
   REDIS_SEMAPHORE,
@@ -110,17 +110,24 @@ export const ALL_ROWS: readonly Row[] = [
   loadRow({
     name: 'python',
     description:
-      'One thread runs `with client.lock(name)`, with the Python SDK or with redis-py. redis-py uses one Redis node, ' +
-      'and neither extends its lock nor has a fencing token.',
+      'One thread runs `with client.lock(name)`, with the Python SDK, python-etcd3 or redis-py. The last two ' +
+      'neither extend their lock nor have a fencing token, and redis-py uses one Redis node.',
     warmUpOperations: 6_000,
     load: locks(1, 1),
-    contestants: [contestant('Holdfast, embedded, gRPC', 'python-sdk', embedded), ...PYTHON_CLIENTS],
+    contestants: pythonClients('python-sdk'),
   }),
   loadRow({
     name: 'python-processes',
     description: 'Eight such Python processes each lock their own name, like the workers of gunicorn or Celery.',
     load: locks(8, 1),
-    contestants: PYTHON_CLIENTS,
+    contestants: pythonClients('python-sdk'),
+  }),
+  loadRow({
+    name: 'python-tasks',
+    description:
+      '64 tasks share one `AsyncClient`, and each locks its own name. python-etcd3 and redis-py get 64 threads.',
+    load: locks(1, 64),
+    contestants: pythonClients('python-asyncio'),
   }),
   loadRow({
     name: 'go',

@@ -50,12 +50,15 @@ export const JAVA_CLIENTS = [
   contestant('Redisson, fenced lock', 'java-redisson', (testbed) => redisNodes(testbed, 1)),
 ];
 
-export const PYTHON_CLIENTS = [
-  contestant('Holdfast, embedded, HTTP', 'python-sdk', embeddedByHttp),
-  contestant('Holdfast, PostgreSQL, HTTP', 'python-sdk', onPostgres(1, ...BY_HTTP)),
-  contestant('Holdfast, Redis, HTTP', 'python-sdk', onRedis(1, ...BY_HTTP)),
-  contestant('redis-py', 'python-redis', (testbed) => redisNodes(testbed, 1)),
-];
+/** The locks of Python, with the SDK's blocking client or with its client for asyncio. */
+export function pythonClients(driver: 'python-sdk' | 'python-asyncio'): readonly Contestant[] {
+  return [
+    ...EVERY_STORE.map(({ label, system }) => contestant(`${label}, gRPC`, driver, system)),
+    contestant('Holdfast, PostgreSQL, HTTP', driver, onPostgres(1, ...BY_HTTP)),
+    contestant('python-etcd3', 'python-etcd3', etcd(1)),
+    contestant('redis-py', 'python-redis', (testbed) => redisNodes(testbed, 1)),
+  ];
+}
 
 export const NODE_REDLOCK = contestant('node-redlock', 'node-redlock', redisNodes);
 export const REDIS_SEMAPHORE = contestant('redis-semaphore', 'redis-semaphore', redisNodes);
