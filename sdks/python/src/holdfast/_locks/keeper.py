@@ -18,7 +18,7 @@ from .._transport.transport import Transport, backoff
 from ..v1 import lock_service_pb2 as pb
 from .acquisition import Acquisition
 from .overlap import OverlapBudget
-from .releasing import release_when_due
+from .releasing import DueRelease
 from .timeline import MIN_INTERVAL, extension_delay, extension_patience, patience_while_slow
 from .unary_request import UnaryRequest
 
@@ -122,7 +122,7 @@ class Keeper:
         entry.request = pb.ReleaseRequest(**entry.acquire.identity, lost=entry.state.counts_as_lost)
         self._loop.clear_timer(entry)
         if entry.acquire.needs_release:
-            release_when_due(self._loop, entry.state, partial(self._release, entry))
+            DueRelease(self._loop, entry.state, partial(self._release, entry)).plan()
         else:
             self._finish(entry)
 

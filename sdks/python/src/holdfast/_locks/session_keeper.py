@@ -15,7 +15,7 @@ from ..v1.client_frame_pb2 import LOCK_MODE_SHARED, Acquire, Permit
 from ..v1.lock_service_pb2 import AcquireRequest, AcquireResponse, ExtendResponse
 from ..v1.server_frame_pb2 import Granted
 from .acquisition import Acquisition
-from .releasing import release_when_due
+from .releasing import DueRelease
 from .timeline import MIN_INTERVAL
 
 
@@ -103,7 +103,7 @@ class SessionHolder:
 
     def on_end(self) -> None:
         self._timer.stop()
-        release_when_due(self._session.loop, self._state, self._release)
+        DueRelease(self._session.loop, self._state, self._release).plan()
 
     def _release(self) -> None:
         request, self._request = self._request, None

@@ -22,6 +22,14 @@ type Action = Callable[[], object]
 CANNOT_WAIT = "cannot wait: the call comes from a finalizer or from the client's own thread"
 
 
+class _Wakes(threading.local):
+    # Inside `waking_together`: the futures to resolve, by their event loops.
+    batch: dict[asyncio.AbstractEventLoop, list[asyncio.Future[None]]] | None = None
+
+
+_wakes = _Wakes()
+
+
 class OwnThread(threading.Thread):
     """A thread of this package. Finalizers of the application can run on it, and must not wait there."""
 
@@ -105,13 +113,26 @@ def awaitable(future: Future[Any]) -> asyncio.Future[None]:
         return done
 
     def notify() -> None:
-        # The event loop may be closed by now.
-        with contextlib.suppress(RuntimeError):
-            loop.call_soon_threadsafe(_wake, done)
+        if (batch := _wakes.batch) is None:
+            _wake_from_thread(loop, [done])
+        else:
+            batch.setdefault(loop, []).append(done)
 
     future.add_done_callback(notify)
     done.add_done_callback(lambda _: future.remove_done_callback(notify))
     return done
+
+
+@contextlib.contextmanager
+def waking_together() -> Iterator[None]:
+    """Wakes each event loop once, at the end of the block. Every wake is a system call and a switch of threads."""
+    _wakes.batch = batch = {}
+    try:
+        yield
+    finally:
+        _wakes.batch = None
+        for loop, waiters in batch.items():
+            _wake_from_thread(loop, waiters)
 
 
 async def await_done(future: Future[Any], timeout: float = math.inf) -> None:
@@ -130,9 +151,16 @@ async def await_done(future: Future[Any], timeout: float = math.inf) -> None:
             alarm.cancel()
 
 
-def _wake(waiter: asyncio.Future[None]) -> None:
-    if not waiter.done():
-        waiter.set_result(None)
+def _wake_from_thread(loop: asyncio.AbstractEventLoop, waiters: list[asyncio.Future[None]]) -> None:
+    # The event loop may be closed by now.
+    with contextlib.suppress(RuntimeError):
+        loop.call_soon_threadsafe(_wake, *waiters)
+
+
+def _wake(*waiters: asyncio.Future[None]) -> None:
+    for waiter in waiters:
+        if not waiter.done():
+            waiter.set_result(None)
 
 
 def yielding[**P, T](method: Callable[P, Coroutine[Any, Any, T]]) -> Callable[P, Coroutine[Any, Any, T]]:

@@ -10,7 +10,7 @@ from typing import Any
 import grpc
 
 from .._errors import HoldfastError
-from .._runtime.future import OwnThread
+from .._runtime.future import OwnThread, waking_together
 from .._runtime.loop import Loop
 from .._session.stream import Connection, Stream
 from ..v1.lease_service_pb2 import SessionResponse
@@ -130,7 +130,8 @@ class SessionCall:
 
     def _deliver(self, message: bytes) -> None:
         try:
-            self._stream.on_message(SessionResponse.FromString(message).frames)
+            with waking_together():
+                self._stream.on_message(SessionResponse.FromString(message).frames)
         except Exception as error:
             # Frames may have been skipped, so only a resume brings both sides to the same state.
             self._stream.on_ended(unavailable(self._endpoint.address, f"client failure: {error!r}"))
