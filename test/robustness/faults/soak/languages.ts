@@ -8,7 +8,7 @@ export const LANGUAGES = {
   typescript: 'TypeScript',
   go: 'Go',
   forked: 'Python, forked over HTTP',
-  asyncio: 'Python, asyncio over gRPC',
+  asyncio: 'Python, asyncio in a session',
   java: 'Java',
 } as const;
 
