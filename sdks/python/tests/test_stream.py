@@ -1,16 +1,20 @@
 """The session stream of a client with a gRPC address, at a real server."""
 
 import os
+import re
 import signal
 import subprocess
 import sys
 import threading
 import unittest
 import uuid
+from datetime import UTC, datetime
 from unittest import mock
 
 import holdfast
+from holdfast._locks import lease as _lease
 from holdfast._session import heartbeats as _heartbeats
+from holdfast._session.leases import Leases
 from holdfast._session.stream import Stream
 from holdfast._transport.transport import Transport
 from support import GRPC_SERVER, HTTP_SERVER, PATIENCE, clocks, run, until
@@ -42,11 +46,33 @@ class Streams(unittest.TestCase):
             [request] = session_of(self.client).sent.values()
         self.assertEqual([request.terms.traceparent, request.terms.tracestate], list(trace.values()))
 
-    def test_a_denial_names_the_holder_and_the_position(self):
-        with holdfast.Client(GRPC_SERVER, name="ada") as other, other.lock(self.name):
-            with self.assertRaisesRegex(holdfast.HeldError, f'{self.name} is held by "ada"') as raised:
-                self.client.lock(self.name, wait=1).acquire()
-        self.assertEqual((raised.exception.reason, raised.exception.position), ("HELD", 1))
+    def test_a_denial_reads_as_over_http_and_has_the_position(self):
+        def denial(client, describe):
+            with self.assertRaises(holdfast.HeldError) as raised:
+                describe(client).acquire(wait=1)
+            return re.sub(r"\d+ s now", "", str(raised.exception)), raised.exception.reason
+
+        http = self.enterContext(holdfast.Client(HTTP_SERVER))
+        for describe in (
+            lambda client: client.lock(self.name),
+            lambda client: client.lock([self.name, f"{self.name}/other"]),
+            lambda client: client.semaphore(self.name, 1),
+            lambda client: client.semaphore(f"{self.name}/weighted", 3, permits=2),
+        ):
+            with describe(self.client):
+                self.assertEqual(denial(self.client, describe), denial(http, describe))
+        with http.lock(self.name), self.assertRaises(holdfast.HeldError) as raised:
+            self.client.lock(self.name, wait=1).acquire()
+        self.assertEqual(raised.exception.position, 1)
+
+    def test_a_loss_that_only_the_release_shows_fails_a_block_but_no_recorded_run(self):
+        self.enterContext(mock.patch.object(Leases, "failure_of", return_value=holdfast.LeaseLostError()))
+        catch_up, now = holdfast.CatchUp(within=600, since=datetime(2026, 1, 1, tzinfo=UTC)), datetime.now(UTC)
+        with self.assertLogs("holdfast"), mock.patch.multiple(_lease, OUTAGE_WAIT=PATIENCE):
+            with self.assertRaisesRegex(holdfast.LeaseLostError, "before its release"), self.client.lock(self.name):
+                pass
+            self.assertTrue(self.client.run_scheduled(self.name, lambda *_: None, at=now, catch_up=catch_up).ran)
+            self.assertEqual(self.client.once(self.name, lambda _: 7).result, 7)
 
     def test_a_failure_while_reading_a_message_leads_to_a_resume(self):
         self.client.lock(f"{self.name}/first").acquire().release()

@@ -116,8 +116,7 @@ class SessionHolder:
     def _on_released(self, failure: HoldfastError | None) -> None:
         state = self._state
         if isinstance(failure, LeaseLostError) and state.is_granted and not state.was_lost:
-            state.note_loss_at_release()
-            self._session.loop.call_soon(partial(warn, state.error()))
+            self._session.loop.call_soon(partial(warn, state.note_loss_at_release()))
         state.released.set_result()
 
 

@@ -29,8 +29,16 @@ def to_failure(server: str, status: Status) -> HoldfastError:
 
 
 def held_by(request: Request, denied: Denied) -> HeldError:
-    names = " or ".join(resource.name for resource in request.terms.resources)
-    who = f'"{denied.holder.client_name}"' if denied.holder.client_name else "another client"
-    error = HeldError(f"lock held: {names} is held by {who}")
+    """Words a denial as a server does for a single call."""
+    terms, holder = request.terms, denied.holder
+    names = ", ".join(f'"{resource.name}"' for resource in terms.resources)
+    if terms.permit.weight:
+        error = HeldError(f"{terms.permit.weight} of {terms.permit.capacity} permits for {names} are not free")
+    elif terms.HasField("permit"):
+        error = HeldError(f"all {terms.permit.of} permits for {names} are taken")
+    else:
+        who = f'"{holder.client_name}"' if holder.client_name else "another client"
+        since = f", for {round(holder.held_ms / 1000)} s now" if holder.held_ms else ""
+        error = HeldError(f"{'one of ' if len(terms.resources) > 1 else ''}{names} is held by {who}{since}")
     error.reason, error.position = "HELD", denied.position or request.position or None
     return error
