@@ -186,7 +186,9 @@ class SessionTest(unittest.TestCase):
         self.settle()
 
     def wait_for_dial(self):
+        end = self.time.now + 60
         while not self.session.link.dialing:
+            self.assertLess(self.time.now, end, "the session opens no new stream")
             self.wait(0.01)
         return self.wire
 
