@@ -11,6 +11,7 @@ import time
 from collections.abc import Callable
 from concurrent.futures import ProcessPoolExecutor, ThreadPoolExecutor
 from functools import cache, partial
+from multiprocessing import get_context
 from typing import Any
 
 TTL = 30
@@ -118,7 +119,8 @@ def main() -> None:
     report("started")
     workers: list[ProcessPoolExecutor] = []
     for job in map(json.loads, sys.stdin):
-        workers = workers or [ProcessPoolExecutor(1) for _ in range(job["load"]["clients"])]
+        # The benchmark reads the CPU time of direct children, which those of a fork server are not.
+        workers = workers or [ProcessPoolExecutor(1, get_context("spawn")) for _ in range(job["load"]["clients"])]
         report("measured", measure(workers, job))
 
 
