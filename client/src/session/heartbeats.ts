@@ -1,13 +1,17 @@
 import { heartbeatIntervalMs, heartbeatPatienceMs, MAX_UNANSWERED_HEARTBEATS, reserveMs } from '../timeline.js';
 import { Alarm } from './alarms.js';
 import type { SessionContext } from './context.js';
+import { Deadline } from './deadline.js';
 import { OverdueRequests } from './overdue-requests.js';
+import type { SentAt } from './send-times.js';
 import { afterReading } from './timeout.js';
 
 /** How long send times are kept beyond the maximum TTL. A validity that counts from an older frame has ended anyway. */
 const KEEP_SEND_TIMES_MS = 10_000;
 /** The assumed maximum TTL if the server has reported no limits. */
 const FIRST_MAX_TTL_MS = 60_000;
+/** A server answers a heartbeat well within this time. */
+const ANSWER_MS = 1_000;
 
 /**
  * Sends the session's heartbeats, on which the server extends its leases, and detects an unresponsive server. Each
@@ -21,7 +25,9 @@ export class Heartbeats {
   #unanswered = 0;
   readonly #alarm = new Alarm(() => this.#sendHeartbeat());
   /** When the oldest unanswered heartbeat was sent. */
-  #silentSinceMs = 0;
+  #silentSince: SentAt = { monotonicMs: 0, wallMs: 0 };
+  /** When the stream last worked. The arrival of a message is no proof, because it may have waited in a snapshot. */
+  #workedAt = this.#silentSince;
   readonly #silenceAlarm = new Alarm(() => this.#checkSilence());
   readonly #overdue: OverdueRequests;
 
@@ -37,7 +43,7 @@ export class Heartbeats {
     },
   ) {
     this.#overdue = new OverdueRequests(ctx, {
-      silentMs: () => (this.#unanswered === 0 ? 0 : ctx.clock.nowMs() - this.#silentSinceMs),
+      silentMs: () => (this.#unanswered === 0 ? 0 : ctx.clock.nowMs() - this.#silentSince.monotonicMs),
       probe: (overdue) => this.#probe(overdue),
       silent: events.onSilence,
     });
@@ -48,6 +54,7 @@ export class Heartbeats {
   start(): void {
     this.pushSeen = 0n;
     this.#lastSentMs = this.ctx.clock.nowMs();
+    this.#workedAt = { monotonicMs: this.#lastSentMs, wallMs: this.ctx.clock.wallMs() };
     // A new server knows no TTL yet, and may freeze before it has announced a fitting interval.
     for (const { stage } of this.ctx.requests.values()) {
       if (stage.kind !== 'held') continue;
@@ -66,7 +73,13 @@ export class Heartbeats {
   /** Records that a message arrived. */
   onMessage(): void {
     this.#overdue.onMessage();
+    if (this.#unanswered > 0) this.#workedAt = this.#silentSince;
     this.#unanswered = 0;
+  }
+
+  /** Whether, by either clock, a further heartbeat should have been answered by now. */
+  get isAnswerOverdue(): boolean {
+    return new Deadline(this.#workedAt, this.ctx.intervalMs + ANSWER_MS).remainingMs(this.ctx.clock) < 0;
   }
 
   /** Adopts the server's heartbeat interval; 0 means unchanged. */
@@ -98,10 +111,10 @@ export class Heartbeats {
     }
     this.#unanswered += 1;
     this.#lastSentMs = clock.nowMs();
-    if (this.#unanswered === 1) this.#silentSinceMs = this.#lastSentMs;
+    if (this.#unanswered === 1) this.#silentSince = { monotonicMs: this.#lastSentMs, wallMs: clock.wallMs() };
     if (this.#unanswered === 1 && this.ctx.hasLeases) {
       // The first check comes at the shortest patience, so an answered heartbeat costs no pass over the leases.
-      alarms.set(this.#silenceAlarm, this.#silentSinceMs + heartbeatPatienceMs(this.ctx.intervalMs, 0));
+      alarms.set(this.#silenceAlarm, this.#lastSentMs + heartbeatPatienceMs(this.ctx.intervalMs, 0));
     }
     sendTimes.prune(this.#lastSentMs - (limits?.maxTtlMs ?? FIRST_MAX_TTL_MS) - KEEP_SEND_TIMES_MS);
     this.#schedule();
@@ -119,7 +132,7 @@ export class Heartbeats {
   #checkSilence(): void {
     if (this.#unanswered === 0) return;
     const { alarms, clock, intervalMs, requests } = this.ctx;
-    const sinceMs = this.#silentSinceMs;
+    const sinceMs = this.#silentSince.monotonicMs;
     let spareMs = Number.POSITIVE_INFINITY;
     for (const { spec, stage } of requests.values()) {
       if (stage.kind !== 'held' || spec.manualExtension || !stage.lease.isLive || stage.lease.isRevoked) continue;
@@ -131,7 +144,7 @@ export class Heartbeats {
       return;
     }
     afterReading(clock, () => {
-      if (this.#unanswered > 0 && this.#silentSinceMs === sinceMs) this.events.onSilence();
+      if (this.#unanswered > 0 && this.#silentSince.monotonicMs === sinceMs) this.events.onSilence();
     });
   }
 }

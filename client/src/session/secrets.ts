@@ -16,6 +16,11 @@ export class SecretSource {
 
   constructor(private readonly random: Random) {}
 
+  /** Discards the pool, which the copies of a snapshot share. */
+  renew(): void {
+    this.#used = this.#pool.length;
+  }
+
   next(): Buffer {
     if (this.#used + SECRET_BYTES > this.#pool.length) {
       const bytes = this.random.bytes(POOL_BYTES);

@@ -17,7 +17,6 @@ import { Resumption } from './resumption.js';
 import { UnobservedLosses } from './unobserved-losses.js';
 
 const PROTOCOL_VERSION = 1;
-const SECRET_BYTES = 16;
 
 /**
  * The connection state of a client. `failed` and `closed` are final.
@@ -43,16 +42,17 @@ export type StateListener = (state: ClientState, error: HoldfastError | undefine
  * @internal
  */
 export class Session {
-  readonly id: string;
+  /** Changes whenever a stream has nothing to resume. */
+  id: string;
   readonly leases: Leases;
   state: ClientState = 'connecting';
   /** Set after a permanent failure. Creates a separate error for each caller. */
   #failure: (() => HoldfastError) | undefined;
-  /** Whether the first connection is still being made, which keeps the process alive. */
   /** Whether a refusal of the token still has to be reported, because no call of `connect` rejects with it. */
   #warnsOfToken = false;
+  /** Whether the first connection is still being made, which keeps the process alive. */
   #connecting = false;
-  readonly #secret: Buffer;
+  #secret: Buffer = Buffer.alloc(0);
   readonly #ctx: SessionContext;
   readonly #releases: Releases;
   readonly #losses: UnobservedLosses;
@@ -75,7 +75,6 @@ export class Session {
   ) {
     const ctx = new SessionContext(ports, options);
     this.id = newSessionId(ports.random, ports.clock.wallMs());
-    this.#secret = Buffer.from(ports.random.bytes(SECRET_BYTES));
     this.#ctx = ctx;
     this.#releases = new Releases(ctx);
     this.#losses = new UnobservedLosses(ctx, ports.unobservedLoss);
@@ -173,6 +172,7 @@ export class Session {
 
   /** Starts an acquire. Check `refusal` first. */
   acquire(spec: AcquireSpec, waitMs: number, sink: AcquireSink): Acquisition {
+    this.#dropOverdueStream();
     return this.#acquisitions.start(spec, waitMs, sink);
   }
 
@@ -200,10 +200,29 @@ export class Session {
     this.#setState('closed', undefined);
   }
 
+  /** Drops an unused stream that may stem from a snapshot of this process, so that the next one has a new session. */
+  #dropOverdueStream(): void {
+    const { outbox, requests } = this.#ctx;
+    if (outbox.open && requests.size === 0 && this.#heartbeats.isAnswerOverdue)
+      this.#link.drop('heartbeat overdue: the process was paused, or the server has not responded');
+  }
+
+  /** Starts a new session with new randomness, because the copies of a snapshot would share the old one's leases. */
+  #renewIdentity(): void {
+    const { clock, random, secrets } = this.#ctx;
+    secrets.renew();
+    this.id = newSessionId(random, clock.wallMs());
+    this.#secret = secrets.next();
+  }
+
   #sendOpen(stream: Stream): void {
     const { requests, options, outbox } = this.#ctx;
+    this.#dropOverdueStream();
+    // The end of the old stream may have completed a close.
+    if (this.state === 'closed') return;
     // A stream that is still open may gain requests before the new one takes over.
     this.#resumes = requests.size > 0 || outbox.open;
+    if (!this.#resumes) this.#renewIdentity();
     const value = {
       protocolVersion: PROTOCOL_VERSION,
       sessionId: this.id,

@@ -1,13 +1,14 @@
+import { randomId } from '../runtime/system-random.js';
 import type { Runtime } from './ports.js';
 
 /** The maximum delay of a timer. */
 const MAX_DELAY_MS = 2 ** 31 - 1;
 
-/** A runtime built from web standard globals only, so that it works outside Node.js. */
+/** A runtime that needs only web standard globals, so that it works outside Node.js. */
 export const WEB_RUNTIME: Runtime = {
   nowMs: () => performance.now(),
   wallMs: () => Date.now(),
-  newKey: () => crypto.randomUUID(),
+  newKey: randomId,
   after(delayMs, callback) {
     const timer = setTimeout(callback, Math.min(Math.max(0, Math.ceil(delayMs)), MAX_DELAY_MS));
     timer.unref?.();

@@ -25,7 +25,6 @@ type locker struct {
 
 func newLocker(d dialer, caller driver.Caller) *locker {
 	options := session.Options{Name: d.Name, Namespace: d.Namespace, PreferFirst: d.PreferFirst}
-	rand.Read(options.Seed[:])
 	for _, server := range d.Servers {
 		options.Servers = append(options.Servers, server.Address)
 	}
@@ -90,6 +89,11 @@ func (l *locker) keepReturning(caller driver.Caller) {
 			}
 		}
 	}
+}
+
+func (*locker) NewSeed() (seed [32]byte) {
+	rand.Read(seed[:])
+	return seed
 }
 
 func (*locker) Now() driver.Instant { return driver.Now() }

@@ -20,6 +20,7 @@ export const OPTIONS: SessionOptions = {
 /** A client that runs in virtual time against scripted servers. */
 export class ClientHarness implements Transport {
   readonly clock = new VirtualClock();
+  readonly random = seededRandom();
   readonly streams: ScriptedStream[] = [];
   readonly client: Client;
   readonly states: string[] = [];
@@ -36,7 +37,7 @@ export class ClientHarness implements Transport {
     this.client = new Client(
       {
         clock: this.clock,
-        random: seededRandom(),
+        random: this.random,
         transport: this,
         readFailure,
         unobservedLoss: ({ resource }) => void this.unobservedLosses.push(resource),

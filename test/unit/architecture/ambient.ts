@@ -44,8 +44,8 @@ export const GRANTS: ReadonlyMap<string, readonly string[]> = new Map([
   // Measures the event loop itself.
   ['server/src/telemetry/process-metrics.ts', ['setInterval', 'node:perf_hooks']],
   ['testing/src/virtual-clock.ts', ['Date.now', 'setImmediate', 'node:timers']],
-  ['client/src/unary/web-runtime.ts', ['Date.now', 'performance', 'setTimeout', 'crypto', 'randomUUID']],
-  ['client/src/runtime/system-random.ts', ['randomUUID']],
+  ['client/src/unary/web-runtime.ts', ['Date.now', 'performance', 'setTimeout']],
+  ['client/src/runtime/system-random.ts', ['crypto']],
   ['client/src/runtime/system-clock.ts', ['Date.now', 'performance', 'setTimeout', 'setImmediate', 'node:timers']],
 ]);
 

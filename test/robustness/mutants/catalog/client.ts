@@ -53,6 +53,24 @@ export const CLIENT_MUTANTS: readonly Mutant[] = [
     test: 'keeps every secret until two TTLs after the server confirms one (S6)',
   },
   {
+    id: 'client-snapshot-secrets',
+    title: 'a new session discards the secrets that a snapshot has copied',
+    edits: [{ file: 'client/src/session/session.ts', original: '    secrets.renew();\n', replacement: '' }],
+    tests: ['test/unit/client/session/snapshots.test.ts'],
+  },
+  {
+    id: 'client-snapshot-stream',
+    title: 'an idle client makes no request on a stream that may stem from a snapshot',
+    edits: [
+      {
+        file: 'client/src/session/session.ts',
+        original: '    this.#dropOverdueStream();\n    return this.#acquisitions',
+        replacement: '    return this.#acquisitions',
+      },
+    ],
+    tests: ['test/unit/client/session/snapshots.test.ts'],
+  },
+  {
     id: 'client-suspended',
     title: 'time that passed by the wall clock alone counts against a lease',
     edits: [

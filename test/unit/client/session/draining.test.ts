@@ -139,7 +139,10 @@ describe('client: draining', () => {
 
     const old = harness.stream;
     await dismiss();
-    await harness.clock.advance(3_100);
+    for (const stepMs of [1_000, 1_000, 1_100]) {
+      await harness.clock.advance(stepMs);
+      old.extendAtHeartbeat(30_000);
+    }
     harness.stream.close();
     await harness.clock.advance(100);
     expect(old.ended).to.equal(false);

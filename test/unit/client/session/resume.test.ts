@@ -7,7 +7,7 @@ const OPEN = 2;
 const GIVEN_UP = 3;
 
 describe('client: resume', () => {
-  it('opens without resume when it has nothing', async () => {
+  it('opens a new session, without resume, when it has nothing', async () => {
     const harness = await ClientHarness.connected();
     const first = harness.stream.last('open').value;
     expect(first.resume).to.equal(false);
@@ -15,7 +15,7 @@ describe('client: resume', () => {
     const second = stream.last('open').value;
     expect(second.resume).to.equal(false);
     expect(stream.sent('resume')).to.have.length(0);
-    expect(second).to.deep.include({ sessionId: first.sessionId, sessionSecret: first.sessionSecret });
+    expect(second.sessionId).to.not.equal(first.sessionId);
   });
 
   it('lists every lease with its token and its secrets, and a new one', async () => {

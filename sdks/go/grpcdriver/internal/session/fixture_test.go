@@ -24,9 +24,12 @@ const second, ms = time.Second, time.Millisecond
 type fixture struct {
 	*testing.T
 	*Session
-	clock  time.Duration
-	alarms []*alarm
-	wires  []*wire
+	clock time.Duration
+	// suspended has passed only by the wall clock.
+	suspended time.Duration
+	seed      [32]byte
+	alarms    []*alarm
+	wires     []*wire
 	// onDial and onFrame, if set, play the servers without the test's help.
 	onDial  func(*wire)
 	onFrame func(*wire, *pb.ClientFrame)
@@ -52,7 +55,14 @@ func start(t *testing.T, servers ...string) *fixture {
 	return f
 }
 
-func (f *fixture) Now() driver.Instant { return driver.Instant{Monotonic: f.clock, Wall: f.clock} }
+func (f *fixture) Now() driver.Instant {
+	return driver.Instant{Monotonic: f.clock, Wall: f.clock + f.suspended}
+}
+
+func (f *fixture) NewSeed() [32]byte {
+	f.seed[0]++
+	return f.seed
+}
 
 func (f *fixture) After(delay time.Duration, due func()) func() {
 	a := &alarm{f.clock + min(max(delay, 0), never-f.clock), due}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	pb "holdfast/grpcdriver/holdfastv1"
+	"holdfast/internal/driver"
 )
 
 const (
@@ -26,7 +27,9 @@ type heartbeats struct {
 	// beatAt is the time of the latest heartbeat, and heardAt that of the latest message from the server.
 	beatAt, heardAt time.Duration
 	// silentSince is the time of the oldest unanswered heartbeat.
-	silentSince time.Duration
+	silentSince driver.Instant
+	// workedAt is when the stream last worked. The arrival of a message is no proof: it may have waited in a snapshot.
+	workedAt driver.Instant
 	// unanswered is counted, not timed, because after a stall of this process the answers may merely be unread.
 	unanswered                                 int
 	heartbeatTimer, silenceTimer, overdueTimer timer
@@ -54,11 +57,23 @@ func (st *Stream) sendHeartbeat() {
 	if st.unanswered++; st.unanswered > 1 {
 		return
 	}
-	st.silentSince = st.beatAt
+	st.silentSince = s.ports.Now()
 	st.silenceTimer.stop()
 	if leaveAt := s.earliestDeadline(reserveShare); leaveAt != never {
 		s.set(&st.silenceTimer, min(max(leaveAt-st.beatAt, st.interval/2), 2*st.interval), st.leaveIfSilent)
 	}
+}
+
+func (st *Stream) onMessage() {
+	if st.unanswered > 0 {
+		st.workedAt = st.silentSince
+	}
+	st.heardAt, st.unanswered = st.session.now(), 0
+}
+
+// isAnswerOverdue reports whether, by either clock, a further heartbeat should have been answered by now.
+func (st *Stream) isAnswerOverdue() bool {
+	return st.session.ports.Now().Since(st.workedAt) > st.interval+overdueAfter
 }
 
 func (st *Stream) writeHeartbeat() {
@@ -126,7 +141,7 @@ func (st *Stream) queuedPatience() time.Duration {
 	if st.unanswered == 0 || len(s.options.Servers) == 1 && s.earliestDeadline(0) != never {
 		return overdueAfter
 	}
-	return max(0, st.silentSince+overdueAfter-s.now())
+	return max(0, st.silentSince.Monotonic+overdueAfter-s.now())
 }
 
 func (s *Session) expectsAnswer() bool {

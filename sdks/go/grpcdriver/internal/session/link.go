@@ -108,11 +108,14 @@ func (s *Session) limitAttempt() {
 // Connected reports that the stream can carry frames.
 func (st *Stream) Connected() {
 	s := st.session
-	if st != s.dialing {
+	if s.dropOverdueStream(); st != s.dialing {
 		return
 	}
 	// The current stream may gain requests before the new one takes over.
 	st.hasSentOpen, st.announcedResume = true, len(s.sent) > 0 || s.current != nil
+	if !st.announcedResume {
+		s.newIdentity()
+	}
 	if s.lastOpenID = max(s.lastOpenID, s.lastID) + 1; s.current != nil {
 		s.lastOpenID += reservedIDs
 	}
@@ -142,6 +145,7 @@ func (s *Session) onOpened(opened *pb.Opened) {
 	s.refusals, s.linkFailure, s.wasAccepted = 0, nil, true
 	s.limits, s.leasesPinned = limits, opened.GetLeasesPinned()
 	st.serverID, st.openedAt, st.beatAt = opened.ServerId, s.now(), s.now()
+	st.workedAt = s.ports.Now()
 	st.setInterval(opened.HeartbeatIntervalMs)
 	if st.announcedResume {
 		s.resume()
@@ -293,9 +297,8 @@ func (s *Session) onFailedAttempt(failure *driver.Failure) {
 	if s.current != nil {
 		return
 	}
-	// A session belongs to the identity that opened it, which a new token may have changed.
+	// A session belongs to the identity that opened it, which a new token may have changed. The next Open has a new one.
 	if failure.Reason == "SESSION_SECRET_MISMATCH" && len(s.sent) == 0 {
-		s.newIdentity()
 		return
 	}
 	s.linkFailure = failure

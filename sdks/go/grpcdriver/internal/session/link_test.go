@@ -307,7 +307,7 @@ func TestAnotherIdentityGetsANewSessionOnceNothingIsHeld(t *testing.T) {
 	f := start(t, "a")
 	h, id := f.hold(driver.Request{}), f.id
 	f.onDial = func(w *wire) {
-		if f.id == id {
+		if w.Connected(); f.id == id {
 			w.Ended(&driver.Failure{Reason: "SESSION_SECRET_MISMATCH"})
 		}
 	}

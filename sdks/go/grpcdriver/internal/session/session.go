@@ -17,6 +17,8 @@ const protocolVersion = 1
 // Ports connects a session to the world. No port calls the session before it has returned.
 type Ports interface {
 	Now() driver.Instant
+	// NewSeed returns the source of a session's secrets. It must be unpredictable, also to a copy of this process.
+	NewSeed() [32]byte
 	// After calls due after the delay, unless stop is called first.
 	After(delay time.Duration, due func()) (stop func())
 	// Dial opens a new connection for a stream, and reports to the stream's methods. If the server has several IP
@@ -37,8 +39,6 @@ type Options struct {
 	Servers         []string
 	Name, Namespace string
 	PreferFirst     bool
-	// Seed is the source of all secrets, and must be unpredictable.
-	Seed [32]byte
 }
 
 // Session has the leases and requests of one client, which outlive its streams. It connects at the first request.
@@ -71,7 +71,7 @@ type Session struct {
 
 // New returns a session that is not yet connected.
 func New(ports Ports, options Options) *Session {
-	s := &Session{ports: ports, options: options, random: rand.NewChaCha8(options.Seed)}
+	s := &Session{ports: ports, options: options}
 	s.limits = &pb.Limits{DefaultTtlMs: 30_000}
 	s.pending, s.sent, s.unsettled = map[*request]struct{}{}, map[uint64]*request{}, map[*request]struct{}{}
 	s.previous, s.lastServer = make([]Connection, len(options.Servers)), -1
@@ -124,8 +124,18 @@ func (s *Session) Stop() {
 
 func (s *Session) isIdle() bool { return len(s.pending)+len(s.sent) == 0 }
 
-// newIdentity makes the session's id, a UUIDv7, and its secret.
+// dropOverdueStream ends an unused stream that may stem from a snapshot of this process, so that the next one has a new
+// session.
+func (s *Session) dropOverdueStream() {
+	if s.current != nil && len(s.sent) == 0 && s.current.isAnswerOverdue() {
+		s.current.Ended(s.unavailable("no answer to a heartbeat"))
+	}
+}
+
+// newIdentity starts a new session with new randomness, because the copies of a snapshot would share the old one's
+// leases. The id is a UUIDv7.
 func (s *Session) newIdentity() {
+	s.random = rand.NewChaCha8(s.ports.NewSeed())
 	ms, b := s.ports.Now().Wall.Milliseconds(), s.newSecret()
 	b[0], b[2] = b[0]&0x0f|0x70, b[2]&0x3f|0x80
 	s.id = fmt.Sprintf("%08x-%04x-%x-%x-%x", uint32(ms>>16), uint16(ms), b[:2], b[2:4], b[4:10])

@@ -107,7 +107,7 @@ func (st *Stream) Received(frames []*pb.ServerFrame) {
 	if st == s.dialing && len(frames) > 0 {
 		s.onOpened(frames[0].GetOpened())
 	}
-	st.heardAt, st.unanswered = s.now(), 0
+	st.onMessage()
 	for _, frame := range frames {
 		if st == s.current {
 			st.dispatch(frame)

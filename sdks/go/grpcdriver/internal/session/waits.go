@@ -47,6 +47,7 @@ func (s *Session) Acquire(wanted driver.Request, holder driver.Holder) (cancel f
 		return giveUp
 	}
 	s.pending[r] = struct{}{}
+	s.dropOverdueStream()
 	s.set(&r.endTimer, min(max(r.Wait, r.DecideWithin), never-answerTimeout)+answerTimeout, giveUp)
 	if r.CancelAfter >= earlyCancel {
 		s.set(&r.verdictTimer, r.CancelAfter-min(verdictLead, r.CancelAfter/2), func() { s.prepareVerdict(r) })

@@ -33,7 +33,9 @@ final class Heartbeats {
     private long beatAt;
     private long heardAt;
     /** The time of the oldest unanswered heartbeat. */
-    private long silentSince;
+    private Moment silentSince;
+    /** When the stream last worked. The arrival of a message is no proof, because it may have waited in a snapshot. */
+    private Moment workedAt;
     /** Counted, not timed, because after a stall of this process the answers may merely be unread. */
     private int unanswered;
 
@@ -43,10 +45,13 @@ final class Heartbeats {
         beatTimer = new Timer(session.ports);
         silenceTimer = new Timer(session.ports);
         overdueTimer = new Timer(session.ports);
+        silentSince = session.ports.now();
+        workedAt = silentSince;
     }
 
     void start(int intervalMs) {
-        beatAt = session.now();
+        workedAt = session.ports.now();
+        beatAt = workedAt.monotonic();
         setInterval(intervalMs);
     }
 
@@ -69,8 +74,16 @@ final class Heartbeats {
     }
 
     void onMessage() {
+        if (unanswered > 0) {
+            workedAt = silentSince;
+        }
         heardAt = session.now();
         unanswered = 0;
+    }
+
+    /** Returns whether, by either clock, a further heartbeat should have been answered by now. */
+    boolean isAnswerOverdue() {
+        return session.ports.now().since(workedAt) > interval + OVERDUE_AFTER;
     }
 
     void onRequest() {
@@ -101,11 +114,12 @@ final class Heartbeats {
             stream.onEnded(session.link.noAnswer());
             return;
         }
-        beatAt = session.now();
+        Moment now = session.ports.now();
+        beatAt = now.monotonic();
         unanswered++;
         sendSummary();
         if (unanswered == 1) {
-            silentSince = beatAt;
+            silentSince = now;
             silenceTimer.stop();
             long leaveAt = session.leases.earliestDeadline(RESERVE_SHARE);
             if (leaveAt != NEVER) {
@@ -178,7 +192,7 @@ final class Heartbeats {
         if (unanswered == 0 || (session.servers.size() == 1 && session.leases.needExtension())) {
             return OVERDUE_AFTER;
         }
-        return silentSince + OVERDUE_AFTER - session.now();
+        return silentSince.monotonic() + OVERDUE_AFTER - session.now();
     }
 
     private boolean expectsAnswer(Claim claim) {

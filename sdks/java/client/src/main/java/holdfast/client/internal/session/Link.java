@@ -138,12 +138,16 @@ final class Link {
     }
 
     void onConnected(SessionStream stream) {
+        session.dropOverdueStream();
         if (stream != dialing) {
             return;
         }
         handshake.hasSentOpen = true;
         // The current stream may gain requests before the new one takes over.
         handshake.announcedResume = !session.sent.isEmpty() || current != null;
+        if (!handshake.announcedResume) {
+            session.renewIdentity();
+        }
         lastOpenId = Math.max(lastOpenId, session.lastId) + 1 + (current == null ? 0 : RESERVED_IDS);
         var open = session.identity.clone().setResume(handshake.announcedResume);
         stream.queue(ClientFrame.newBuilder().setId(lastOpenId).setOpen(open).build());
@@ -298,9 +302,9 @@ final class Link {
         if (current != null) {
             return;
         }
-        // A session belongs to the identity that opened it, which a new token may have changed.
+        // A session belongs to the identity that opened it, which a new token may have changed. The next Open renews
+        // it.
         if (cause.is("SESSION_SECRET_MISMATCH") && session.sent.isEmpty()) {
-            session.renewIdentity();
             return;
         }
         failure = cause;

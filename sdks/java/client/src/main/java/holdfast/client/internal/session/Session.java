@@ -47,8 +47,8 @@ public final class Session {
     private @Nullable Runnable onClosed;
 
     /**
-     * {@code newRandom} gives the source of all secrets, which must be unpredictable. It is called at the first request,
-     * so that the copies of an unused session in a snapshot of the JVM get different identities.
+     * {@code newRandom} gives the source of all secrets, which must be unpredictable. It is called for each new identity,
+     * and must also differ between the copies of a snapshot of the JVM.
      */
     public Session(
             Ports ports,
@@ -74,9 +74,7 @@ public final class Session {
 
     /** Asks for a lock. The terms have neither secrets nor a wait. */
     public Claim acquire(Acquire terms, long wait, Claimant claimant) {
-        if (identity.getSessionSecret().isEmpty()) {
-            renewIdentity();
-        }
+        dropOverdueStream();
         var claim = new Claim(terms, wait, claimant, ports);
         waits.start(claim);
         return claim;
@@ -156,8 +154,20 @@ public final class Session {
         return waits.pending.isEmpty() && sent.isEmpty();
     }
 
-    /** Makes the session's id, a UUIDv7, and its secret. */
+    /** Ends an unused stream that may stem from a snapshot of the JVM, so that the next one has a new session. */
+    void dropOverdueStream() {
+        var stream = link.current;
+        if (stream != null && sent.isEmpty() && stream.heartbeats.isAnswerOverdue()) {
+            stream.onEnded(link.noAnswer());
+        }
+    }
+
+    /**
+     * Starts a new session with new randomness, because the copies of a snapshot would share the old one's leases. The id
+     * is a UUIDv7.
+     */
     void renewIdentity() {
+        random = newRandom.get();
         long high = ((ports.now().wall() / MILLISECOND) << 16) | 0x7000 | random().nextLong(0x1000);
         long low = (random().nextLong() >>> 2) | Long.MIN_VALUE;
         identity.setSessionId(new UUID(high, low).toString()).setSessionSecret(newSecret());
