@@ -210,6 +210,26 @@
       </dependencies>
     </profile>
     <profile>
+      <id>opentelemetry</id>
+      <dependencies>
+        <dependency>
+          <groupId>io.opentelemetry</groupId>
+          <artifactId>opentelemetry-sdk-trace</artifactId>
+          <version>1.68.0</version>
+        </dependency>
+      </dependencies>
+    </profile>
+    <profile>
+      <id>opentelemetry-agent</id>
+      <dependencies>
+        <dependency>
+          <groupId>io.opentelemetry.javaagent</groupId>
+          <artifactId>opentelemetry-javaagent</artifactId>
+          <version>2.34.0</version>
+        </dependency>
+      </dependencies>
+    </profile>
+    <profile>
       <id>jetcd</id>
       <dependencies>
         <dependency>
