@@ -11,21 +11,16 @@ import java.time.Duration;
 import java.time.ZoneId;
 import java.time.ZonedDateTime;
 import java.time.temporal.ChronoUnit;
-import java.util.ArrayList;
-import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.CountDownLatch;
 import org.junit.jupiter.api.Test;
-import org.junit.jupiter.api.extension.ExtendWith;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.CsvSource;
 import org.junit.jupiter.params.provider.ValueSource;
 import org.springframework.beans.factory.DisposableBean;
 import org.springframework.boot.autoconfigure.AutoConfigurations;
 import org.springframework.boot.test.context.runner.ApplicationContextRunner;
-import org.springframework.boot.test.system.CapturedOutput;
-import org.springframework.boot.test.system.OutputCaptureExtension;
 import org.springframework.context.annotation.Bean;
 import org.springframework.context.annotation.Configuration;
 
@@ -150,35 +145,62 @@ class JobBeansTest extends JobFixture {
 
     @Configuration(proxyBeanMethods = false)
     static class Groups {
-        @Bean
-        List<ScheduledJob> listed() {
-            return new ArrayList<>();
+        private final JobBeansTest test;
+
+        Groups(JobBeansTest test) {
+            this.test = test;
+        }
+
+        private ScheduledJob member(String label) {
+            return ScheduledJob.cron(test.name + "/" + label, EACH_SECOND, "UTC")
+                    .startingAfter("2020-01-01T00:00Z")
+                    .within(Duration.ofHours(2))
+                    .runs((lease, tick) -> test.events.add(label));
         }
 
         @Bean
-        Map<String, ScheduledJob> mapped() {
-            return new HashMap<>();
+        ScheduledJob single() {
+            return member("single");
+        }
+
+        @Bean
+        List<ScheduledJob> listed(ScheduledJob single) {
+            return List.of(member("first"), member("second"), single);
+        }
+
+        @Bean
+        Map<Integer, ScheduledJob> mapped() {
+            return Map.of(1, member("mapped"));
         }
 
         @Bean
         ScheduledJob[] arrayed() {
-            return new ScheduledJob[0];
+            return new ScheduledJob[] {member("arrayed")};
         }
 
         @Bean
         List<String> unrelated() {
-            return new ArrayList<>();
+            return List.of("text");
         }
     }
 
     @Test
-    @ExtendWith(OutputCaptureExtension.class)
-    void aGroupOfJobsInOneBeanIsLogged(CapturedOutput output) {
-        runner.withUserConfiguration(Groups.class)
-                .run(context -> assertThat(context).hasNotFailed());
-        assertThat(output.getAll().lines().filter(line -> line.contains("jobs not scheduled")))
-                .map(line -> line.replaceAll(".*the bean (\\w+).*", "$1"))
-                .containsExactly("listed", "mapped", "arrayed");
+    void theJobsOfACollectionMapOrArrayRun() {
+        var labels = List.of("single", "first", "second", "mapped", "arrayed");
+        runner.withBean(JobBeansTest.class, () -> this)
+                .withUserConfiguration(Groups.class)
+                .run(context -> {
+                    assertThat(context).hasNotFailed();
+                    eventually(() -> events.containsAll(labels));
+                });
+    }
+
+    @Test
+    void aDuplicateNameInAGroupFailsTheStart() {
+        withJob(EACH_SECOND)
+                .withBean("group", ScheduledJob[].class, () -> new ScheduledJob[] {job("@daily", (lease, tick) -> {})})
+                .run(context ->
+                        assertThat(context).getFailure().rootCause().hasMessageContainingAll(name, "first and group"));
     }
 
     @ParameterizedTest

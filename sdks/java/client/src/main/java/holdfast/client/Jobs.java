@@ -45,7 +45,8 @@ final class Jobs {
     synchronized JobLoop add(ScheduledJob job) {
         CronDialects.check(job.name(), job.rule.cron());
         loops.values().removeIf(loop -> loop.stop.hasFired());
-        String remedy = "this client has scheduled it already; give each job a name of its own";
+        String remedy = "this client has scheduled it already; give each job a name of its own, and do not schedule"
+                + " the jobs of a Spring bean yourself";
         Arguments.require(!loops.containsKey(job.name()), "job name " + job.name(), remedy);
         if (times.size() >= MAX_REMEMBERED) {
             times.clear();

@@ -6,6 +6,7 @@ import holdfast.client.ScheduledJob;
 import holdfast.client.internal.CronDialects;
 import holdfast.client.internal.ScheduleControl;
 import java.time.Duration;
+import java.util.Arrays;
 import java.util.Collection;
 import java.util.HashMap;
 import java.util.LinkedHashMap;
@@ -15,17 +16,24 @@ import org.apache.commons.logging.Log;
 import org.apache.commons.logging.LogFactory;
 import org.springframework.context.ApplicationContext;
 import org.springframework.context.SmartLifecycle;
+import org.springframework.core.ParameterizedTypeReference;
 import org.springframework.core.ResolvableType;
 import org.springframework.scheduling.annotation.Scheduled;
 
 /**
- * Schedules the context's {@link ScheduledJob} beans while it is running. It only closes the schedules, when holders
- * hear of a shutdown. {@link ClientDrain} waits for their runs and records.
+ * Schedules the context's {@link ScheduledJob} beans while it is running, and the jobs of beans that are a collection,
+ * map or array of them. It only closes the schedules, when holders hear of a shutdown. {@link ClientDrain} waits for
+ * their runs and records.
  */
 final class JobBeans implements SmartLifecycle {
     private static final Log LOG = LogFactory.getLog(JobBeans.class);
     /** How long the start waits for the server to check all jobs. */
     private static final Duration START_LIMIT = Duration.ofSeconds(10);
+
+    private static final List<ResolvableType> GROUP_TYPES = List.of(
+            ResolvableType.forClassWithGenerics(Collection.class, ScheduledJob.class),
+            ResolvableType.forType(new ParameterizedTypeReference<Map<?, ScheduledJob>>() {}),
+            ResolvableType.forClass(ScheduledJob[].class));
 
     private final ApplicationContext context;
     private final boolean isEnabled;
@@ -53,15 +61,14 @@ final class JobBeans implements SmartLifecycle {
 
     /** Checks all jobs before any of them starts. */
     private List<ScheduledJob> findJobs() {
-        warnOfGroups();
-        var beans = new LinkedHashMap<>(context.getBeansOfType(ScheduledJob.class));
-        beans.values().removeIf(job -> job.cronExpression().orElse("").equals(Scheduled.CRON_DISABLED));
+        Map<ScheduledJob, String> beans = findBeans();
+        beans.keySet().removeIf(job -> job.cronExpression().orElse("").equals(Scheduled.CRON_DISABLED));
         var owners = new HashMap<String, String>();
-        beans.forEach((bean, job) -> {
+        beans.forEach((job, bean) -> {
             String other = owners.put(job.name(), bean);
             if (other != null) {
                 throw new IllegalStateException(
-                        "duplicate job %s: the beans %s and %s have that name; give each job its own"
+                        "duplicate job %s: the beans %s and %s have a job of that name; give each job its own"
                                 .formatted(job.name(), other, bean));
             }
             String expression = job.cronExpression().orElse("");
@@ -72,20 +79,33 @@ final class JobBeans implements SmartLifecycle {
                         "invalid cron of the job %s: in \"%s\", %s".formatted(job.name(), expression, difference));
             }
         });
-        return List.copyOf(beans.values());
+        return List.copyOf(beans.keySet());
     }
 
-    /** Neither fails nor starts these jobs, because the application may schedule them itself. */
-    private void warnOfGroups() {
-        for (ResolvableType group : List.of(
-                ResolvableType.forClassWithGenerics(Collection.class, ScheduledJob.class),
-                ResolvableType.forClassWithGenerics(Map.class, String.class, ScheduledJob.class),
-                ResolvableType.forClass(ScheduledJob[].class))) {
-            for (String bean : context.getBeanNamesForType(group, true, false)) {
-                LOG.warn("jobs not scheduled automatically: the bean " + bean + " is a group of jobs; make each a bean"
-                        + " of its own, or ignore this if you pass them to Holdfast.schedule");
+    /** Returns each job with the name of its bean. A job that several beans share counts once. */
+    private Map<ScheduledJob, String> findBeans() {
+        var beans = new LinkedHashMap<ScheduledJob, String>();
+        context.getBeansOfType(ScheduledJob.class).forEach((bean, job) -> beans.putIfAbsent(job, bean));
+        for (ResolvableType type : GROUP_TYPES) {
+            for (String bean : context.getBeanNamesForType(type, true, false)) {
+                for (Object member : membersOf(context.getBean(bean))) {
+                    if (member instanceof ScheduledJob job) {
+                        beans.putIfAbsent(job, bean);
+                    }
+                }
             }
         }
+        return beans;
+    }
+
+    private static Collection<?> membersOf(Object group) {
+        return switch (group) {
+            case Collection<?> collection -> collection;
+            case Map<?, ?> map -> map.values();
+            case Object[] array -> Arrays.asList(array);
+            // The bean's method has returned null.
+            default -> List.of();
+        };
     }
 
     synchronized List<ScheduleControl> controls() {
