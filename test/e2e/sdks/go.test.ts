@@ -14,7 +14,7 @@ import { sharedPostgres } from '#support/postgres/postgres-server.js';
 import { ROOT } from '#support/project-root.js';
 import { PREVIOUS_RELEASE } from '#support/releases.js';
 import { startSecuredServer } from '#support/secured-server.js';
-import { runServer, type ServerProcess } from '#support/server-process.js';
+import { runServer, type ServerProcess, startServer } from '#support/server-process.js';
 import { run } from '#support/snippets.js';
 
 describe('the Go SDK', function () {
@@ -119,6 +119,15 @@ describe('the Go SDK', function () {
       });
       await passes('TestRotatedToken', secured.address, secured.folder, rotate);
     });
+  });
+
+  it('reloads a refused token once, over gRPC and HTTP', async () => {
+    const { stdout, stderr } = await runServer({ args: ['token', 'invoicer'] });
+    writeFileSync(join(folder, 'tokens'), stdout);
+    const server = started(
+      await startServer({ args: ['--tokens', join(folder, 'tokens'), '--http-listen', '127.0.0.1:0'] }),
+    );
+    for (const address of [server.address, server.httpUrl]) await passes('TestRefusedToken', address, stderr);
   });
 
   it('recognizes a gRPC port, with and without TLS', async () => {
