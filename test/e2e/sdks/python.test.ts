@@ -66,11 +66,15 @@ client = holdfast.Client(sys.argv[2])`;
   }).timeout(SUITE_MS);
 
   it('passes the tests of its features over HTTP too', async () => {
-    await passes(['test_locks', 'test_once', 'test_lifetime', 'test_watches'], { TEST_SERVER: server.httpUrl });
+    const features = ['test_locks', 'test_once', 'test_lifetime', 'test_watches', 'test_timeline.BlockingSteps'];
+    await passes([...features, 'test_cancellation', 'test_interruptions'], { TEST_SERVER: server.httpUrl });
   }).timeout(SUITE_MS);
 
   it('passes the tests of its transports and locks with the oldest supported grpcio and protobuf', async () => {
-    await passes(['test_transports', 'test_locks', 'test_once', 'test_watches'], pathWith(OLDEST_DEPENDENCIES));
+    await passes(
+      ['test_transports', 'test_stream', 'test_locks', 'test_once', 'test_watches'],
+      pathWith(OLDEST_DEPENDENCIES),
+    );
   }).timeout(SUITE_MS);
 
   for (const path of SQLALCHEMY_PATHS) {
@@ -98,7 +102,7 @@ client = holdfast.Client(sys.argv[2])`;
   it("runs the example on the package's page", async () => {
     const page = 'sdks/python/README.md';
     const { text = '' } = blocksOf(page, pageText(page)).find(({ language }) => language === 'python') ?? {};
-    const output = await new PythonProgram(['-c', text.replace('http://localhost:7422', server.httpUrl)]).finish();
+    const output = await new PythonProgram(['-c', text.replace('localhost:7420', server.address)]).finish();
     expect(output).to.match(/^(writing invoice \d with token \d+\n){3}$/);
   });
 
