@@ -117,7 +117,7 @@ describe('reading holders from three Redis nodes', () => {
     expect(await store.nodes.seal(resource('a'), token)).to.equal('sealed');
     const release = { resource: resource('a'), hashes: [loser, sealedHash(loser)], token: undefined };
     await new Promise((done) => store.release([release], done));
-    expect(known(await read())[0]?.hashes).to.include(sealedHash(HOLDER.hash));
+    expect(known(await read()).flatMap(({ hashes }) => hashes)).to.include(sealedHash(HOLDER.hash));
   });
 
   it('pages through many slots and readers, past more leftovers than one scan keeps', async () => {

@@ -67,7 +67,8 @@ export const PLANS = {
   race: ['acquire', 'pass-twice', 'extend'],
   cancelled: ['acquire', 'pass-cancelled', 'extend'],
   expiring: ['acquire', 'pass-expiring', 'extend'],
-  redelivered: ['acquire', 'pass', 'work', 'redeliver', 'work', 'redeliver'],
+  // The second delivery comes when a new primary answers, and the first worker still relies on the lock.
+  redelivered: ['acquire', 'pass', 'work', 'work', 'work', 'redeliver'],
   long: ['acquire', 'work', 'work', 'work', 'extend', 'work', 'work'],
 } satisfies Record<string, readonly Step[]>;
 
