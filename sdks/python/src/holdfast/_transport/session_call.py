@@ -110,15 +110,20 @@ class SessionCall:
         if (state := self._states.get()) is None:
             return
         # After a failure to connect, the call fails at once with the reason.
-        self._call = call = channel.stream_stream(PATH)(iter(self._outgoing.get, None), metadata=metadata)
+        start = channel.stream_stream(PATH, response_deserializer=self._on_message)
+        self._call = call = start(iter(self._outgoing.get, None), metadata=metadata)
         # `end` may have missed the call.
         if self._is_ended:
             call.cancel()
         if state is State.READY:
             self._post(self._stream.on_connected)
-        for message in call:
+        for _ in call:
             self._dialer.has_worked = True
-            self._post(partial(self._deliver, message))
+
+    def _on_message(self, message: bytes) -> bytes:
+        """Runs on grpcio's thread. Waking the reader first would add a wait for the interpreter to every answer."""
+        self._post(partial(self._deliver, message))
+        return message
 
     def _on_state(self, state: Any) -> None:
         """A GOAWAY takes the channel out of READY, while the call continues."""
