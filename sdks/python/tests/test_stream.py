@@ -119,6 +119,12 @@ for _ in range(2):
                 process.send_signal(signal.SIGCONT)
             self.assertRegex(process.communicate(timeout=PATIENCE)[0], r"^([\da-f-]{36})\n(?!\1)[\da-f-]{36}\n$")
 
+    def test_a_lock_works_under_lazy_imports(self):
+        program = f"import holdfast\nwith holdfast.Client(server).lock({self.name!r}): print('held')"
+        with mock.patch.dict(os.environ, PYTHON_LAZY_IMPORTS="all"):
+            for server in (GRPC_SERVER, HTTP_SERVER):
+                self.assertEqual(run(program, server), "held\n")
+
     def test_an_open_stream_neither_delays_the_exit_nor_prints_anything(self):
         prelude = f"import holdfast\nclient = holdfast.Client(server)\nlock = client.lock({self.name!r}, wait=0)\n"
         for ending in ("lock.acquire()", "with lock: pass", "with client, lock: pass"):

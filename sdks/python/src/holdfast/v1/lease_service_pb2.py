@@ -12,7 +12,9 @@ _sym_db = _symbol_database.Default()
 
 
 from holdfast.v1 import client_frame_pb2 as holdfast_dot_v1_dot_client__frame__pb2
+holdfast_dot_v1_dot_client__frame__pb2.DESCRIPTOR
 from holdfast.v1 import server_frame_pb2 as holdfast_dot_v1_dot_server__frame__pb2
+holdfast_dot_v1_dot_server__frame__pb2.DESCRIPTOR
 
 
 DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1fholdfast/v1/lease_service.proto\x12\x0bholdfast.v1\x1a\x1eholdfast/v1/client_frame.proto\x1a\x1eholdfast/v1/server_frame.proto\":\n\x0eSessionRequest\x12(\n\x06\x66rames\x18\x01 \x03(\x0b\x32\x18.holdfast.v1.ClientFrame\";\n\x0fSessionResponse\x12(\n\x06\x66rames\x18\x01 \x03(\x0b\x32\x18.holdfast.v1.ServerFrame2X\n\x0cLeaseService\x12H\n\x07Session\x12\x1b.holdfast.v1.SessionRequest\x1a\x1c.holdfast.v1.SessionResponse(\x01\x30\x01\x42\x43\n\x0bholdfast.v1P\x01Z\x16holdfast/v1;holdfastv1\xaa\x02\x0bHoldfast.V1\xca\x02\x0bHoldfast\\V1b\x06proto3')
