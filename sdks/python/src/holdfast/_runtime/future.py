@@ -126,11 +126,11 @@ def awaitable(future: Future[Any]) -> asyncio.Future[None]:
 @contextlib.contextmanager
 def waking_together() -> Iterator[None]:
     """Wakes each event loop once, at the end of the block. Every wake is a system call and a switch of threads."""
-    _wakes.batch = batch = {}
+    _wakes.batch = {}
     try:
         yield
     finally:
-        _wakes.batch = None
+        batch, _wakes.batch = _wakes.batch, None
         for loop, waiters in batch.items():
             _wake_from_thread(loop, waiters)
 
