@@ -269,8 +269,10 @@ class SecondRequests(Fixture):
                 session.execute(ADD_ONE)
             return lease
 
+        lease, lock = route(self.session), self.client.lock(self.name, wait=0)
         with ThreadPoolExecutor(1) as pool:
-            self.assertIs(route(self.session), pool.submit(contextvars.Context().run, route, self.session).result())
+            for function in (route, lock(lambda session: lock.lease)):
+                self.assertIs(pool.submit(contextvars.Context().run, function, session=self.session).result(), lease)
 
     def test_no_update_is_lost(self):
         def request(_: int) -> None:

@@ -107,7 +107,11 @@ def own_transactions() -> WeakSet[Transaction]:
 
 def _sessions_in(frame: FrameType) -> list[Any]:
     """Lists the sessions among a function's variables. `isinstance` would evaluate lazy proxies."""
-    values, asyncio = list(frame.f_locals.values()), sys.modules.get("sqlalchemy.ext.asyncio")
+    variables, asyncio = frame.f_locals.copy(), sys.modules.get("sqlalchemy.ext.asyncio")
+    values = list(variables.values())
+    # A decorator, such as a lock, has the arguments of the function that it wraps in this form.
+    if type(args := variables.get("args")) is tuple and type(kwargs := variables.get("kwargs")) is dict:
+        values += [*args, *kwargs.values()]
     values += [each.sync_session for each in values if issubclass(type(each), getattr(asyncio, "AsyncSession", ()))]
     return [each for each in values if issubclass(type(each), sys.modules["sqlalchemy.orm"].Session)]
 
