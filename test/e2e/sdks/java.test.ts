@@ -23,7 +23,13 @@ const CLIENT_TESTS = [
   'VirtualThreadTest',
 ];
 /** These run inside web requests, where open-in-view matters. */
-const JPA_TESTS = ['FencedTransactionsTest', 'JpaTransactionsTest', 'KeptLeasesTest', 'SpringOnceTest'];
+const JPA_TESTS = [
+  'CachedEntitiesTest',
+  'FencedTransactionsTest',
+  'JpaTransactionsTest',
+  'KeptLeasesTest',
+  'SpringOnceTest',
+];
 const SPRING_TESTS = [
   ...JPA_TESTS,
   'TransactionsTest',

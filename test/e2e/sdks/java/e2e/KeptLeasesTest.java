@@ -84,17 +84,50 @@ class KeptLeasesTest extends JpaFixture {
     void otherLeasesAreReleasedAtTheirClose() throws Exception {
         Request lock = Request.exclusive(name);
         service.write(() -> {
-            for (Request request :
-                    List.of(lock.releaseAtClose().ttl(TTL), Request.shared(name), Request.permits(name, 2))) {
+            for (Request request : List.of(
+                    lock.releaseAtClose().ttl(TTL),
+                    Request.shared(name).releaseAtClose(),
+                    Request.permits(name, 1).releaseAtClose(),
+                    Request.permits(name, 2))) {
                 bean.acquire(request).close();
                 assertThat(isFree(name)).isTrue();
             }
+            Request rateLimit = Request.permits(name + "/mail", 1).holdLeast(Duration.ofMillis(50));
+            assertThat(incrementUnder(rateLimit).isHeld()).isFalse();
             client.acquire(lock).close();
             assertThat(isFree(name)).isTrue();
         });
         service.read(() -> {
             bean.acquire(lock).close();
             assertThat(isFree(name)).isTrue();
+        });
+    }
+
+    @Test
+    void aReadLockAndAnOnlyPermitLastUntilTheCommit() throws Exception {
+        for (Request request : List.of(Request.shared(name), Request.permits(name, 1))) {
+            service.write(() -> {
+                assertThat(incrementUnder(request)).isSameAs(incrementUnder(request));
+                assertThat(isFree(name)).isFalse();
+            });
+            assertThat(isFree(name)).isTrue();
+        }
+    }
+
+    @Test
+    void aWriteLockAfterAKeptReadLockFailsAtOnce() throws Exception {
+        service.write(() -> {
+            incrementUnder(Request.shared(name));
+            assertThatThrownBy(() -> bean.acquire(name))
+                    .hasMessageContainingAll("overlapping", "write lock with the first request");
+        });
+    }
+
+    @Test
+    void aRequestThatAKeptLeaseDoesNotExcludeGetsItsOwn() throws Exception {
+        service.write(() -> {
+            var requests = List.of(Request.shared(name), Request.permits(name, 1), Request.shared(name, name + "/2"));
+            assertThat(requests.stream().map(this::incrementUnder)).doesNotHaveDuplicates();
         });
     }
 

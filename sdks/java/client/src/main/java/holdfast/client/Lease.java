@@ -71,9 +71,10 @@ public interface Lease extends AutoCloseable {
      * Releases the lock, and waits up to five seconds for the confirmation, also on an interrupted thread. A release
      * that is not confirmed continues in the background. Further calls do nothing.
      *
-     * <p>In Spring Boot, an exclusive lease of a {@link Holdfast} bean that is closed inside a writing transaction stays
-     * held until that transaction ends, unless its request has {@link Request#releaseAtClose}. The thread gets it again
-     * if it asks for its names, and its loss prevents the commit.
+     * <p>In Spring Boot, an exclusive lock, a read lock or a semaphore's only permit from a {@link Holdfast} bean that
+     * is closed inside a writing transaction stays held until that transaction ends, unless its request has {@link
+     * Request#releaseAtClose}, or is a permit's with {@link Request#holdLeast}. The thread gets the lease again if it
+     * asks for its names, and its loss prevents the commit.
      *
      * @throws LeaseLostException if the lease was lost, so that the work may have run without its lock
      */

@@ -108,8 +108,8 @@ public final class Request {
     }
 
     /**
-     * Releases the lock at {@link Lease#close} even inside a Spring transaction. Use this only for a lock that protects
-     * nothing that the transaction writes.
+     * Releases the lock at {@link Lease#close} even inside a Spring transaction, and leaves entities from before the
+     * lock unchecked. Use this only for a lock that protects nothing that the transaction writes.
      */
     public Request releaseAtClose() {
         return new Request(terms.toBuilder(), waitNanos, true);
@@ -128,6 +128,21 @@ public final class Request {
     /** Returns whether this asks for a read lock. */
     public boolean isShared() {
         return terms.getMode() == LockMode.LOCK_MODE_SHARED;
+    }
+
+    /** Returns whether the next holder must see this one's writes. A rate limit or a pool protects no rows. */
+    boolean lastsUntilCommit() {
+        boolean excludesWriters = isShared() || terms.getPermit().getOf() == 1;
+        return !releasesAtClose && (isExclusive() || (excludesWriters && !terms.hasHoldLeastMs()));
+    }
+
+    /** Returns whether a lease for this request gives all that another request for some of its names asks for. */
+    boolean covers(Request wanted) {
+        return names().containsAll(wanted.names())
+                && terms.getPermit().getOf() == wanted.terms.getPermit().getOf()
+                && !(isShared() && wanted.isExclusive())
+                && !terms.hasHoldLeastMs()
+                && !wanted.terms.hasHoldLeastMs();
     }
 
     long waitNanosOr(long fallback) {

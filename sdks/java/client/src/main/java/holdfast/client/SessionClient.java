@@ -95,12 +95,25 @@ class SessionClient implements Holdfast, ScheduleControl.Owner, LeaseKeeper.Owne
 
     private Lease take(Request request, long wait) {
         LeaseKeeper keeper = lifetime.keeper;
+        if (keeper == null) {
+            return start(request, wait).await();
+        }
         for (String name : request.names()) {
-            if (keeper != null && keeper.find(name) instanceof SessionLease kept && kept.reopenFor(request, wait)) {
+            if (keeper.find(request, name) instanceof SessionLease kept && kept.reopenFor(request, wait)) {
                 return kept;
             }
         }
-        return start(request, wait).await();
+        Lease lease = start(request, wait).await();
+        try {
+            if (request.lastsUntilCommit()) {
+                keeper.onGrant();
+            }
+            return lease;
+        } catch (RuntimeException | Error failure) {
+            try (lease) {
+                throw failure;
+            }
+        }
     }
 
     private Acquisition start(Request request, long wait) {

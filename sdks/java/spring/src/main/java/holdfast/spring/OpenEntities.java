@@ -18,6 +18,15 @@ final class OpenEntities {
         return !listContexts().allMatch(OpenEntities::isKnownEmpty);
     }
 
+    static void onGrant() {
+        if (HAS_HIBERNATE) {
+            CachedEntities.onGrant(listContexts()
+                    .filter(EntityManager::isOpen)
+                    .map(EntityManager::getDelegate)
+                    .toList());
+        }
+    }
+
     static void detach() {
         listContexts().forEach(EntityManager::clear);
     }

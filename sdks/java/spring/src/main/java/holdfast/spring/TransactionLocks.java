@@ -23,7 +23,12 @@ final class TransactionLocks implements TransactionSynchronization {
     /** A lease of {@link HoldfastTransactions#lockUntilCompletion}. */
     record Held(Holdfast client, Request request, Lease lease) {}
 
-    private record Name(Keeper keeper, String name) {}
+    /** A semaphore is independent of the lock with its name. */
+    private record Name(Keeper keeper, String name, boolean isSemaphore) {
+        Name(Keeper keeper, String name, Request request) {
+            this(keeper, name, !request.isExclusive() && !request.isShared());
+        }
+    }
 
     final List<Held> held = new ArrayList<>();
 
@@ -99,7 +104,7 @@ final class TransactionLocks implements TransactionSynchronization {
                 return false;
             }
             TransactionLocks locks = ofCurrentTransaction();
-            lease.request().names().forEach(name -> locks.keptByName.put(new Name(this, name), lease));
+            lease.request().names().forEach(name -> locks.keptByName.put(new Name(this, name, lease.request()), lease));
             if (!locks.kept.add(lease)) {
                 // The transaction has a use already.
                 lease.endUse().run();
@@ -108,10 +113,17 @@ final class TransactionLocks implements TransactionSynchronization {
         }
 
         @Override
-        public @Nullable Kept find(String name) {
+        public void onGrant() {
+            if (HoldfastTransactions.HAS_JPA) {
+                OpenEntities.onGrant();
+            }
+        }
+
+        @Override
+        public @Nullable Kept find(Request request, String name) {
             Kept lease = null;
             for (TransactionLocks locks = INNERMOST.get(); locks != null && lease == null; locks = locks.outer) {
-                lease = locks.keptByName.get(new Name(this, name));
+                lease = locks.keptByName.get(new Name(this, name, request));
             }
             return lease;
         }

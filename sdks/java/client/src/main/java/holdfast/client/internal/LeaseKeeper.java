@@ -1,11 +1,12 @@
 package holdfast.client.internal;
 
 import holdfast.client.Lease;
+import holdfast.client.Request;
 import org.jspecify.annotations.Nullable;
 
 /** Lets Spring keep a closed lease until the transaction of its holder has ended. Runs on the holder's thread. */
 public interface LeaseKeeper {
-    /** A client, whose exclusive leases can be kept. */
+    /** A client, whose leases can be kept. */
     interface Owner {
         void setKeeper(LeaseKeeper keeper);
     }
@@ -22,7 +23,10 @@ public interface LeaseKeeper {
     /** Returns whether the thread's transaction takes over the holder's use of a lease. */
     boolean keep(Kept lease);
 
-    /** Returns the lease that a transaction of this thread keeps for a name. */
+    /** Notes that what the thread has read so far may be older than the last holder's writes. */
+    void onGrant();
+
+    /** Returns the lease that a transaction of this thread keeps for one of a request's names. */
     @Nullable
-    Kept find(String name);
+    Kept find(Request request, String name);
 }
