@@ -149,6 +149,17 @@ describe('the HTTP listener', () => {
         .and.have.length.below(1_100);
     });
 
+    it('repeats only a part of long input in the error of a stream', async () => {
+      const message = Buffer.from(JSON.stringify({ ['x'.repeat(50_000)]: 1 }));
+      const envelope = Buffer.concat([Buffer.alloc(5), message]);
+      envelope.writeUInt32BE(message.length, 1);
+      const headers = { 'content-type': 'application/connect+json' };
+      const { content } = await send(`${url}/holdfast.v1.LockService/Watch`, envelope, headers);
+      expect(content)
+        .to.match(/"invalid_argument".*cannot decode .*is unknown/)
+        .and.have.length.below(1_200);
+    });
+
     it('checks the host and origin of every request on a connection', async () => {
       const agent = new Agent({ keepAlive: true, maxSockets: 1 });
       const other = { host: 'other.example' };

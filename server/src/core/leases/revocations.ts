@@ -1,8 +1,8 @@
 import type { CoreContext } from '../core-context.js';
-import type { LeaseRequest, Place, Resource } from '../model/lease-request.js';
+import type { LeaseRequest, Resource } from '../model/lease-request.js';
 import { EXCLUSIVE } from '../model/lock-kind.js';
 import { storeExpiry } from '../model/validity.js';
-import { baseKey, queueKey, type ResourceKey, resourceOfShared, sealedHash } from '../names.js';
+import { baseKey, type Hash, permitsKey, queueKey, type ResourceKey, resourceOfShared, sealedHash } from '../names.js';
 import { isBoolean, isNumber, isString, isTokenText, objectOf } from '../peers/shapes.js';
 import { jsonTopic } from '../peers/topic.js';
 import { LEASE_REVOKED, type RevocationNotice as Notice } from '../peers/topics.js';
@@ -233,39 +233,47 @@ export class Revocations {
   ): readonly Revoked[] {
     const { store } = this.ctx.ports;
     const kept = [...leasesNamed(name, this.minimum.keptFrom(name))];
+    const [granted, keptTokens] = [this.#hashesBeingGranted(name), new Set(kept.map(({ token }) => token))];
     const stored = [...leasesNamed(name, store.sessions ? store.storedLeases(name) : [])].filter(
-      (lease) => !this.#hasRequest(lease) && !kept.some(({ token }) => token === lease.token),
+      (lease) => !this.#hasHolder(lease) && !granted.has(lease.hash) && !keptTokens.has(lease.token),
     );
     // A lock and a semaphore may share a name. Without `only`, the lock wins, because its key sorts first.
     const target = only ?? [...stored, ...kept].map(({ resource }) => queueKey(resource)).sort()[0];
     const isTarget = (lease: StoredLease | Leftover): boolean => queueKey(lease.resource) === target && isWanted(lease);
     // A weighted lease has a record for each of its slots, and counts once.
     const byLease = new Map<string, Revoked>();
-    for (const lease of stored.filter(isTarget)) byLease.set(lease.leaseId, this.#revokeStored(lease, isImmediate));
+    const targets = stored.filter(isTarget);
+    // A lease on several names is revoked as a whole.
+    const sessionIds = [...new Set(targets.map(({ sessionId }) => sessionId))];
+    const unclaimed = sessionIds.flatMap((id) => store.sessions?.earlier(id)?.leases ?? []);
+    const parts = Map.groupBy(unclaimed, ({ token }) => token);
+    for (const lease of targets) {
+      byLease.set(lease.leaseId, this.#revokeStored(lease, parts.get(lease.token) ?? [], isImmediate));
+    }
     for (const lease of kept.filter(isTarget)) byLease.set(lease.leaseId, this.#revokeKept(lease, isImmediate));
     return [...byLease.values()];
   }
 
-  /** Whether a stored lease has its holder here, or is the grant that a waiter is about to receive. */
-  #hasRequest({ hash, resource: key, token }: StoredLease): boolean {
-    const resource = this.ctx.resources.at(key);
-    if (resource?.holderAt(resourceOfShared(key) ?? key, token) !== undefined) return true;
-    const isGranted = ({ request }: Place): boolean =>
-      request.state === 'acquiring' && request.allHashes().includes(hash);
-    return resource?.waiters.find(isGranted) !== undefined;
+  #hasHolder({ resource: key, token }: StoredLease): boolean {
+    return this.ctx.resources.at(key)?.holderAt(resourceOfShared(key) ?? key, token) !== undefined;
   }
 
-  #revokeStored(lease: StoredLease, isImmediate: boolean): Revoked {
+  /** Returns the hashes of the grants that the waiters for a name are about to receive. */
+  #hashesBeingGranted(name: ResourceKey): ReadonlySet<Hash> {
+    const waiters = [name, permitsKey(name)].flatMap((key) => [
+      ...(this.ctx.resources.get(key)?.waiters.owners() ?? []),
+    ]);
+    return new Set(waiters.flatMap(({ request }) => (request.state === 'acquiring' ? request.allHashes() : [])));
+  }
+
+  #revokeStored(lease: StoredLease, parts: readonly StoredLease[], isImmediate: boolean): Revoked {
     const { clientName, greatestToken, hash, remainingMs, resource, token } = lease;
     const freeWithinMs = isImmediate ? 0 : remainingMs;
     const revoked = { clientName, token: greatestToken ?? token, isNotified: false, freeWithinMs };
     if (greatestToken !== undefined && !isImmediate) return { ...revoked, isHolderUnknown: true };
     this.#remember(resourceOfShared(resource) ?? resource, token, remainingMs, isImmediate);
-    const { store } = this.ctx.ports;
-    // A lease on several names is revoked as a whole.
-    const parts = (store.sessions?.earlier(lease.sessionId)?.leases ?? []).filter((part) => part.token === token);
     const claims = [lease, ...parts].map((part) => ({ resource: part.resource, mode: 'exclusive' as const }));
-    const isDurable = store.sealForRestart?.(claims, token);
+    const isDurable = this.ctx.ports.store.sealForRestart?.(claims, token);
     if (isImmediate) this.leaseEnds.freeStored({ resource, hashes: [hash], token });
     return { ...revoked, ...(isDurable && { isDurable }) };
   }

@@ -32,7 +32,7 @@ export interface UnaryLock {
    * Finds the same key's lock in another mode, or with another semaphore limit or weight, by one of its hashes. Returns
    * `unknown` if the caller may not search now.
    */
-  otherUse(hashes: readonly Hash[]): UnaryLock | 'unknown' | undefined;
+  otherUse(isStored: (hash: Hash) => boolean): UnaryLock | 'unknown' | undefined;
 }
 
 /** Returns every hash under which a lock's lease may be stored, unless it is revoked. */

@@ -144,10 +144,10 @@ class KeyedLock implements UnaryLock {
     return this.derive(this.#idText);
   }
 
-  /** Returns this key's lock in the other mode, if any, whose hash is among the stored `hashes`. */
-  otherUse(hashes: readonly Hash[]): UnaryLock | 'unknown' | undefined {
+  /** Returns this key's lock in the other mode, if any, whose hash is stored. */
+  otherUse(isStored: (hash: Hash) => boolean): UnaryLock | 'unknown' | undefined {
     if (this.use.kind === 'permit' && !this.maySearch()) return 'unknown';
-    const use = otherUses(this.use).find((other) => hashes.includes(this.derive(leaseText(other))));
+    const use = otherUses(this.use).find((other) => isStored(this.derive(leaseText(other))));
     return use && new KeyedLock(this.identity, this.namespace, this.names, use, this.derive, this.maySearch);
   }
 

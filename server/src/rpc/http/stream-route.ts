@@ -6,18 +6,25 @@ import {
   createContextKey,
   createContextValues,
   type HandlerContext,
+  type Interceptor,
 } from '@connectrpc/connect';
 import { createAsyncIterable } from '@connectrpc/connect/protocol';
 import { universalRequestFromNodeRequest, universalResponseToNodeResponse } from '@connectrpc/connect-node';
 import type { Failure } from '../../core/failure.js';
 import type { StreamingHandler } from '../../handlers/handler.js';
-import { INTERNAL_ERROR } from '../failure-status.js';
+import { INTERNAL_ERROR, withoutMiddle } from '../failure-status.js';
 import { connectError } from './connect-errors.js';
 import { type CallParts, type HttpCall, HttpCallContext } from './http-call.js';
 import { JSON_OPTIONS, type MethodCodec } from './method-codec.js';
 
 /** Carries a call through connect-es to its handler. */
 const CALL = createContextKey<HttpCall | undefined>(undefined);
+
+/** Shortens the error for a request that cannot be decoded, which quotes the request. */
+const shortenErrors: Interceptor = (next) => (request) =>
+  next(request).catch((error: unknown) => {
+    throw error instanceof ConnectError ? new ConnectError(withoutMiddle(error.rawMessage), error.code) : error;
+  });
 
 /** Serves a server-streaming method through connect-es. */
 export function streamRoute(
@@ -66,7 +73,12 @@ export function streamRoute(
     throw ConnectError.from(signal.reason, Code.Canceled);
   }
 
-  const router = createConnectRouter({ grpc: false, grpcWeb: false, jsonOptions: JSON_OPTIONS });
+  const router = createConnectRouter({
+    grpc: false,
+    grpcWeb: false,
+    jsonOptions: JSON_OPTIONS,
+    interceptors: [shortenErrors],
+  });
   // The router derives its types from generated descriptors, and these are loaded at run time.
   const [handle] = router.rpc(codec.method, responses as never).handlers;
   if (handle === undefined) throw new Error(`internal error: ${codec.definition.path} has no Connect handler`);
