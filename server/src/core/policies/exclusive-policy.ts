@@ -29,10 +29,10 @@ export class ExclusivePolicy implements LockPolicy {
   }
 
   isTaken(resource: Resource): boolean {
-    // Multi-resource waiters do not count: they may be waiting for another resource.
-    if (this.waiting.hasRival(resource, ({ isMultiResource }) => !isMultiResource)) return true;
     // `isPaused`: this server is not asking the store for the resource at present, for example after a refusal.
-    return resource.isPaused || this.waiting.availability.isTaken(resource);
+    if (resource.isPaused || this.waiting.availability.isTaken(resource)) return true;
+    // Multi-resource waiters do not count: they may be waiting for another resource. This search can be long.
+    return this.waiting.hasRival(resource, ({ isMultiResource }) => !isMultiResource);
   }
 
   canChooseSuccessor(resource: Resource): boolean {

@@ -34,4 +34,18 @@ describe('core: a long wait queue', () => {
     expect(rig.core.sizes()).to.include({ waiters: 0, resources: 0, sessionsDetached: 0 });
     expect(reads).to.be.lessThan(10 * CROWD);
   });
+
+  it('is not scanned for every request that finds the lock held and does not wait', async () => {
+    const rig = new CoreRig();
+    const [holder, crowd] = [await rig.client('holder'), await rig.client('crowd')];
+    holder.acquire('r');
+    await rig.clock.settle();
+    for (let index = 0; index < CROWD; index += 1) crowd.acquire('r', { names: ['r', `${index}`], waitMs: 600_000 });
+    await rig.clock.settle();
+    reads = 0;
+    for (let index = 0; index < CROWD; index += 1) crowd.acquire('r');
+    await rig.clock.settle();
+    expect(crowd.all('denied')).to.have.length(CROWD);
+    expect(reads).to.be.lessThan(10 * CROWD);
+  });
 });
