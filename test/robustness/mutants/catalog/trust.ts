@@ -95,7 +95,7 @@ export const TRUST_MUTANTS: readonly Mutant[] = [
     'held-hash',
     "only the caller's hash proves a lease",
     'sessions/own-records',
-    ['wholeLease(holders.filter(isOwn), claimed)', 'wholeLease(holders, claimed)'],
+    ['wholeLease(own, claimed)', 'wholeLease(lists.flat(), claimed)'],
     OTHER_TEAM,
   ),
   trust(
