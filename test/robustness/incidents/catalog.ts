@@ -469,6 +469,7 @@ export const INCIDENTS: readonly Incident[] = [
       const client = await scene.client('checkout');
       const timeOut = (): Promise<never> => Promise.reject(new Error('the provider did not answer'));
       for (let count = 0; count < 2; count += 1) await client.once('payments/7f3a', {}, timeOut).catch(() => undefined);
+      await until('the refused key', scene, /^holdfast_intents_blocked 1$/m);
       return async () => {
         await scene.holdfast('intents', 'settle', 'payments/7f3a', '--not-done');
         await client.once('payments/7f3a', {}, async () => 'paid');
