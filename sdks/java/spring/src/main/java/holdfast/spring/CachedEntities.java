@@ -58,7 +58,8 @@ final class CachedEntities implements SessionEventListener {
             Set<EntityKey> keys = entities.writtenEarlier;
             entities.writtenEarlier = new HashSet<>();
             for (EntityKey key : keys) {
-                if (session.getPersistenceContextInternal().getEntity(key) instanceof Object entity) {
+                Object entity = session.getPersistenceContextInternal().getEntity(key);
+                if (entity != null) {
                     new CachedRow(session, key.getPersister(), key.getIdentifier(), entity).reload();
                 }
             }

@@ -31,8 +31,8 @@ public final class CachedEntityHooks implements Integrator {
     public void integrate(Metadata metadata, BootstrapContext context, SessionFactoryImplementor factory) {
         var listeners = factory.getEventEngine().getListenerRegistry();
         listeners.getEventListenerGroup(EventType.POST_LOAD).appendListener(event -> {
-            if (event.getSession() instanceof EventSource session
-                    && !event.getPersister().isVersioned()) {
+            EventSource session = event.getSession();
+            if (session != null && !event.getPersister().isVersioned()) {
                 CachedEntities.of(session).onLoad(session, event.getPersister(), event.getId());
             }
         });
@@ -47,7 +47,8 @@ public final class CachedEntityHooks implements Integrator {
 
     /** Returns false, because true would drop the write without an error. */
     private static boolean beforeWrite(AbstractPreDatabaseOperationEvent event) {
-        if (sessionOf(event, event.getPersister()) instanceof EventSource session) {
+        EventSource session = sessionOf(event, event.getPersister());
+        if (session != null) {
             CachedEntities.of(session).checkWrite(session, event.getPersister(), event.getId(), event.getEntity());
         }
         return false;
@@ -78,7 +79,8 @@ public final class CachedEntityHooks implements Integrator {
         }
 
         private static void note(AbstractEvent event, EntityPersister persister, Object id) {
-            if (sessionOf(event, persister) instanceof EventSource session) {
+            EventSource session = sessionOf(event, persister);
+            if (session != null) {
                 CachedEntities.of(session).onWrite(session, persister, id);
             }
         }

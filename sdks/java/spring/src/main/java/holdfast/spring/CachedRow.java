@@ -25,9 +25,10 @@ import org.jspecify.annotations.Nullable;
 /** Compares the state that Hibernate remembers of an entity's row with the row in the database. */
 record CachedRow(EventSource session, EntityPersister persister, Object id, Object entity) {
     /** Throws Hibernate's exception for a stale version if the row has changed. The row stays locked for the write. */
-    @SuppressWarnings("removal") // Hibernate 6 has no other form of lock.
+    @SuppressWarnings("deprecation") // Hibernate 6 has no other form of lock.
     void lockAndCompare() {
-        if (remembered() instanceof Object[] remembered) {
+        Object[] remembered = remembered();
+        if (remembered != null) {
             persister.lock(id, null, entity, LockMode.PESSIMISTIC_WRITE, session);
             Object[] row = read(remembered);
             if (row == null || findChanges(row, remembered).length > 0) {
@@ -41,7 +42,9 @@ record CachedRow(EventSource session, EntityPersister persister, Object id, Obje
      * fails the write. {@code refresh} would drop pending changes, also those of the entities that it cascades to.
      */
     void reload() {
-        if (remembered() instanceof Object[] remembered && read(remembered) instanceof Object[] row) {
+        Object[] remembered = remembered();
+        Object[] row = remembered == null ? null : read(remembered);
+        if (remembered != null && row != null) {
             for (int index : findChanges(row, remembered)) {
                 Type type = persister.getPropertyTypes()[index];
                 if (!type.isAssociationType() && !differs(type, remembered[index], persister.getValue(entity, index))) {
