@@ -37,6 +37,23 @@ func startRotated(t *testing.T, staleLoads int32) (*fixture, *atomic.Int32) {
 	return f, loads
 }
 
+func TestAWatchReportsARefusedTokenAlthoughEveryOtherTryFails(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T) {
+		var tries atomic.Int32
+		f := startInMemory(t, map[string]http.HandlerFunc{"Watch": func(w http.ResponseWriter, r *http.Request) {
+			if tries.Add(1)%2 == 0 {
+				panic(http.ErrAbortHandler)
+			}
+			reply(401, failure("unauthenticated", "UNAUTHENTICATED", "holdfast"))(w, r)
+		}})
+		ctx, cancel := context.WithTimeout(t.Context(), resyncTimeout)
+		defer cancel()
+		if err := f.Watch(ctx, "a", func(NameState) error { return nil }); !isRefusedToken(err) || ctx.Err() != nil {
+			t.Fatal(err)
+		}
+	})
+}
+
 func TestACallWhoseTokenIsRefusedReloadsItOnce(t *testing.T) {
 	ctx := context.Background()
 	for name, call := range map[string]func(*fixture) error{

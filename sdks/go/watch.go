@@ -97,7 +97,7 @@ func (c *Client) follow(ctx context.Context, request unary.WatchRequest, state *
 		wasCurrent := state.isCurrent()
 		if wasCurrent {
 			retry.Reset()
-			interrupted = c.now()
+			interrupted, wasRefused = c.now(), false
 		}
 		if ctx.Err() != nil {
 			if wasCurrent {
@@ -105,12 +105,10 @@ func (c *Client) follow(ctx context.Context, request unary.WatchRequest, state *
 			}
 			break
 		}
-		isRefused := err.Reason == "UNAUTHENTICATED"
-		if isRefused && (wasCurrent || !wasRefused) {
+		if err.Reason == "UNAUTHENTICATED" && !wasRefused {
 			// The access token has expired or been rotated, and the next call gets a new one.
-			err.Kind = ErrUnavailable
+			err.Kind, wasRefused = ErrUnavailable, true
 		}
-		wasRefused = isRefused
 		if err := retry.Pause(ctx, err, true); err != nil {
 			return errorFrom(err)
 		}
