@@ -34,11 +34,11 @@ type QueryTx interface {
 	QueryContext(ctx context.Context, query string, args ...any) (*sql.Rows, error)
 }
 
-// PgxTx has the methods of a pgx.Tx that OnceInPgx needs. Commit is never called: it tells a transaction from a pool.
+// PgxTx has the methods of a pgx.Tx that OnceInPgx needs. A pool or a connection has no Rollback.
 type PgxTx[Tag any, Row interface{ Scan(...any) error }] interface {
 	Exec(ctx context.Context, query string, args ...any) (Tag, error)
 	QueryRow(ctx context.Context, query string, args ...any) Row
-	Commit(ctx context.Context) error
+	Rollback(ctx context.Context) error
 }
 
 // OnceInTx runs work and records its result in your PostgreSQL transaction, or replays the key's result. The record
@@ -48,7 +48,7 @@ type PgxTx[Tag any, Row interface{ Scan(...any) error }] interface {
 // The work must write only in tx, must not end it, and must return the errors of its statements. Its result is kept
 // as JSON of at most 64 KiB. Errors are not recorded, so return a refusal as a result. The answer holds only once you
 // have committed. If the work fails or panics, tx cannot commit until you roll back, at least to a savepoint from
-// before the call.
+// before the call. If the work leaves rows open, the call rolls tx back.
 //
 // The fingerprint describes the request, as in Intent. Another one for the same key fails with ErrKeyReused. If
 // another transaction still has the key after the wait, the error matches ErrInProgress. Above read committed, the
@@ -57,7 +57,8 @@ func OnceInTx[T any](
 	ctx context.Context, tx QueryTx, key string, fingerprint any, work func() (T, error), options ...TxOption,
 ) (Answer[T], error) {
 	// A pool could send the work and its record on different connections.
-	if _, isTx := tx.(driver.Tx); !isTx || !hasBegun(tx) {
+	open, isTx := tx.(driver.Tx)
+	if !isTx || !hasBegun(tx) {
 		return Answer[T]{}, errNoTransaction()
 	}
 	tx = withoutStatementCache(tx)
@@ -75,7 +76,8 @@ func OnceInTx[T any](
 		}
 		return text, rows.Err()
 	}
-	return onceIn(ctx, transaction{tx, query}, key, fingerprint, work, options)
+	rollBack := func(context.Context) error { return open.Rollback() }
+	return onceIn(ctx, transaction{tx, query, rollBack}, key, fingerprint, work, options)
 }
 
 // OnceInPgx is OnceInTx for a pgx.Tx.
@@ -89,7 +91,7 @@ func OnceInPgx[T, Tag any, Row interface{ Scan(...any) error }](
 		err = tx.QueryRow(ctx, statement, args...).Scan(&text)
 		return text, err
 	}
-	return onceIn(ctx, transaction{Pgx(tx.Exec), query}, key, fingerprint, work, options)
+	return onceIn(ctx, transaction{Pgx(tx.Exec), query, tx.Rollback}, key, fingerprint, work, options)
 }
 
 // transaction is the caller's transaction in any library.
@@ -97,6 +99,7 @@ type transaction struct {
 	Tx
 	// queryText runs a statement that returns one row with one column.
 	queryText func(ctx context.Context, statement string, args ...any) (string, error)
+	rollBack  func(ctx context.Context) error
 }
 
 // withoutStatementCache returns the transaction inside GORM's wrapper for PrepareStmt. That wrapper prepares each

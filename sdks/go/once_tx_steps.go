@@ -173,10 +173,14 @@ func (c txCall[T]) attempt(ctx context.Context, barrier int) (none Answer[T], er
 	isSealed := false
 	defer func() {
 		if !isSealed {
-			// The work may have rolled the barrier back, and written again. If this fails, so has the transaction.
+			// The work may have rolled the barrier back, and written again.
 			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), refusalWait)
 			defer cancel()
-			_, _ = c.tx.ExecContext(ctx, fmt.Sprintf(barrierStatement, fmt.Sprint(barrier, " failed")))
+			_, err := c.tx.ExecContext(ctx, fmt.Sprintf(barrierStatement, fmt.Sprint(barrier, " failed")))
+			// Only an error from PostgreSQL fails the transaction. While rows are open, the statement is not even sent.
+			if err != nil && sqlState(err) == "" {
+				_ = c.tx.rollBack(ctx)
+			}
 		}
 	}()
 	result, err := c.work()

@@ -14,7 +14,7 @@ import (
 type lookedUp string
 
 func (lookedUp) Exec(context.Context, string, ...any) (int, error)   { return 0, nil }
-func (lookedUp) Commit(context.Context) error                        { panic("committed") }
+func (lookedUp) Rollback(context.Context) error                      { panic("rolled back") }
 func (l lookedUp) QueryRow(context.Context, string, ...any) lookedUp { return l }
 func (l lookedUp) Scan(columns ...any) error {
 	*columns[0].(*string) = string(l)

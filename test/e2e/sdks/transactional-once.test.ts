@@ -417,6 +417,8 @@ const GO_SCENARIOS: typeof SCENARIOS = {
       [open, once(t.key)],
       [once(t.key, { work: [t.pay, open] })],
       [once(t.key, { work: [open, ['ignore', [t.pay]]] })],
+      // The rollback removes the barrier, and the rows keep the call from raising another.
+      [once(t.key, { work: [['rollback'], t.pay, open] })],
     ];
     for (const steps of calls) {
       const { caught } = await t.run(['attempt', steps]);
