@@ -6,6 +6,7 @@ import signal
 import subprocess
 import sys
 import threading
+import time
 import unittest
 import uuid
 from datetime import UTC, datetime
@@ -74,6 +75,13 @@ class Streams(unittest.TestCase):
             self.assertTrue(self.client.run_scheduled(self.name, lambda *_: None, at=now, catch_up=catch_up).ran)
             self.assertEqual(self.client.once(self.name, lambda _: 7).result, 7)
 
+    def test_a_maximum_hold_before_the_first_heartbeat_is_named_although_its_grant_was_slow(self):
+        on_granted = Leases.on_granted
+        with mock.patch.object(Leases, "on_granted", lambda *arguments: time.sleep(0.5) or on_granted(*arguments)):
+            lease = self.client.lock(self.name, ttl=60, max_hold=3).acquire()
+        lease.wait_lost()
+        self.assertRaisesRegex(holdfast.LeaseLostError, "maximum hold", lease.release)
+
     def test_a_failure_while_reading_a_message_leads_to_a_resume(self):
         self.client.lock(f"{self.name}/first").acquire().release()
         dispatch, failures = Stream._dispatch, [MemoryError()]
@@ -115,7 +123,7 @@ for _ in range(2):
             # The first pause is longer than a heartbeat's interval and the time for its answer.
             for pause in (7, 0):
                 self.assertTrue(os.WIFSTOPPED(os.waitpid(process.pid, os.WUNTRACED)[1]))
-                threading.Event().wait(pause)
+                time.sleep(pause)
                 process.send_signal(signal.SIGCONT)
             self.assertRegex(process.communicate(timeout=PATIENCE)[0], r"^([\da-f-]{36})\n(?!\1)[\da-f-]{36}\n$")
 

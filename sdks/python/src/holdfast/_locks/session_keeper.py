@@ -71,7 +71,7 @@ class SessionHolder:
         )
         if grant.HasField("slots"):
             response.slots.indexes.extend(grant.slots.indexes)
-        self._state.start(response, validity.sent, margin)
+        self._state.start(response, validity.sent, margin, grant.ttl_ms)
         self._decided.set_result()
         self._watch()
 
