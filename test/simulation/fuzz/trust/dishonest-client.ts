@@ -181,7 +181,11 @@ export class DishonestClient {
       ...Object.entries({
         acquire,
         extend: lock,
-        move: { ...lock, newKey: '2b9f6c04-e7a1-4d58-93c6-f01e8a7d35b2', token: attempt.token },
+        move: {
+          ...lock,
+          newKey: this.#or(`7d0e58b1-4c39-a2f6-0b9e-1c8d3a75f0a${random.pick([0, 1, 2])}`, TEXTS),
+          token,
+        },
         release: lock,
         ...records,
         settle: { attempt, outcome, clientName: text },
