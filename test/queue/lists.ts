@@ -141,7 +141,11 @@ export const LISTS: Readonly<Record<'merge' | 'nightly' | 'release', Readonly<Re
     overload: { command: 'make test-overload', tests: [part('robustness/overload/*')], reads: ['test/e2e/sdks/'] },
     failover: { command: 'make test-failover', tests: [part('robustness/failover/*')], reads: MANUAL },
     'sentinel-failover': { command: 'queue', tests: [part('robustness/sentinel/*')], reads: [] },
-    incidents: { command: 'INCIDENTS=all queue', tests: [part('robustness/incidents')], reads: MANUAL },
+    incidents: {
+      command: 'INCIDENTS=all queue',
+      tests: [part('robustness/incidents'), part('robustness/incidents/quiet-week', { needs: 'sdks' })],
+      reads: [...MANUAL, 'test/e2e/sdks/'],
+    },
     audit: {
       command: 'npm audit --omit dev --workspace={proto,client,server,testing,console}',
       reads: [],
