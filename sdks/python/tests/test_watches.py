@@ -1,6 +1,7 @@
 import asyncio
 import threading
 import unittest
+from unittest import mock
 
 import holdfast
 from holdfast._watching.watch_state import WatchState
@@ -50,6 +51,17 @@ class Watches(unittest.TestCase):
                     self.assertEqual((await anext(leaders)).token, lease.token)
 
         asyncio.run(follow())
+
+    def test_a_refused_token_is_reported_although_another_server_is_down(self):
+        refusal = holdfast.HoldfastError("unknown token")
+        refusal.reason = "UNAUTHENTICATED"
+        errors = [refusal, holdfast.UnavailableError("connection refused"), refusal]
+        with (
+            mock.patch("holdfast._watching.watch.Feed._follow", side_effect=errors),
+            self.assertRaisesRegex(holdfast.HoldfastError, "^unknown token"),
+            self.client.observe("leader") as leaders,
+        ):
+            next(leaders)
 
     def test_a_new_call_ends_what_it_omits_and_never_goes_back(self):
         def call(*names):

@@ -77,12 +77,12 @@ class Feed:
                     was_current, self._call = self._state.is_complete, None
                     self._state.begin()
                 if was_current:
-                    failures, self._stale_since = 0, Stopwatch()
+                    failures, was_refused, self._stale_since = 0, False, Stopwatch()
                 # The token may have expired or been rotated, and the next call reloads it.
-                is_refused = error.reason == "UNAUTHENTICATED"
-                if not isinstance(error, UnavailableError) and not (is_refused and (was_current or not was_refused)):
+                if error.reason == "UNAUTHENTICATED" and not was_refused:
+                    was_refused = True
+                elif not isinstance(error, UnavailableError):
                     raise
-                was_refused = is_refused
                 if self._stale_since.elapsed >= self._resync_timeout:
                     raise UnavailableError(f"watch out of date: {error}; discard its state and watch again") from error
                 failures += 1
