@@ -38,7 +38,7 @@ describe('an installation that is known to be unsafe', () => {
     }
   }
 
-  async function clientOf({ address }: ServerProcess): Promise<Client> {
+  async function clientOf({ address }: Pick<ServerProcess, 'address'>): Promise<Client> {
     const client = await connect(address);
     deployment.own({ stop: () => client.close() });
     return client;
@@ -91,14 +91,28 @@ describe('an installation that is known to be unsafe', () => {
     await (await clientOf(first)).once('payment', {}, () => 'receipt');
     const proxy = deployment.own(await TcpProxy.start(`127.0.0.1:${postgres.port}`));
     proxy.cut(true);
-    const late = await deployment.launch({ args: flags(`${proxy.address}/template1`) });
+    const [redisNodes, intentsUrl] = [`redis-1=${redis.url}`, `postgres://postgres@${proxy.address}/template1`];
+    await using late = await startInProcess({
+      store: 'redlock',
+      redisNodes,
+      intentsUrl,
+      listen: '127.0.0.1:0',
+      httpListen: '127.0.0.1:0',
+      metricsListen: 'off',
+    });
     proxy.heal();
-    const payment = (await clientOf(late)).once('payment', {}, () => 'paid again');
-    const end = Promise.race([
-      late.ended.then(({ code }) => code),
-      payment.catch(() => late.ended.then(({ code }) => code)),
-    ]);
-    expect(await within(PATIENCE_MS, 'the exit', end)).to.equal(3);
+    const lease = await (await clientOf(late)).acquire('intent:payment');
+    lease.ignoreLoss();
+    // A client's `once` would keep retrying at the stopped server after the test.
+    const attempt = { key: 'payment', leaseId: lease.id, token: String(lease.token) };
+    const request = { method: 'POST', headers: { 'content-type': 'application/json' } };
+    const url = `${late.httpUrl}/holdfast.v1.IdempotencyService/Begin`;
+    const begin = (): Promise<unknown> =>
+      fetch(url, { ...request, body: JSON.stringify({ attempt }) }).then(
+        ({ ok }) => (ok ? 'begun' : undefined),
+        () => late.stopped,
+      );
+    expect(String(await eventually(PATIENCE_MS, 'the refusal', begin))).to.include('record databases differ');
   });
 
   describe('on the embedded store', () => {
