@@ -69,7 +69,7 @@ describe('the command line', () => {
   it("reads a tick's times with their offsets, and passes later flags to its command", () => {
     const line = 'tick x --at 2026-01-01T03:00+01:00 --within 1h --since 2026-01-01 y --json';
     expect(read(line)).to.deep.nested.include({
-      'options.times': { atMs: Date.UTC(2026, 0, 1, 2) },
+      'options.times': { atMs: Date.UTC(2026, 0, 1, 2), isExtraRun: false },
       'options.catchUp': { withinMs: 3_600_000, since: new Date(Date.UTC(2026, 0, 1)), ifUnknown: 'fail' },
       'options.command': ['y', '--json'],
     });
