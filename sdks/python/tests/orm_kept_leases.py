@@ -121,6 +121,10 @@ print(len(client.holders("{self.name}")))
 """
         self.assertEqual(run(program).split(), ["0", "1", "0"])
 
+    def test_no_listener_changes_how_queries_run(self):
+        # With any such listener, SQLAlchemy 2.0.44 fails a query that has both `yield_per` and `selectinload`.
+        self.assertEqual(list(self.session.dispatch.do_orm_execute), [])
+
     def test_a_program_without_sqlalchemy_does_not_import_it(self):
         program = f"""
 import holdfast
@@ -170,6 +174,14 @@ class Kinds(Fixture):
             self.assertRaisesRegex(RuntimeError, "lock not held", self.lock.release)
         self.session.commit()
         self.assertFalse(self.is_held())
+
+    def test_a_block_that_has_released_early_ends_no_block_of_another_thread(self):
+        with ThreadPoolExecutor(1) as pool, contextlib.ExitStack() as other:
+            with contextlib.ExitStack() as stack:
+                stack.enter_context(self.lock).release()
+                lease = pool.submit(other.enter_context, self.lock).result()
+            lease.check()
+            self.assertTrue(self.is_held())
 
 
 class Ends(Fixture):

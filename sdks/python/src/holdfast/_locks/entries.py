@@ -103,4 +103,6 @@ class Entries[L: BaseLease]:
                 self._entries.pop(self._lost.popleft(), None)
 
     def _latest_first(self) -> Iterator[Entry[L]]:
-        return (entry for entry in reversed(self._entries.copy()) if not (entry.use and entry.use.is_over))
+        """Omits what `release` has left to a transaction. A block stays listed until it ends, also after `release`."""
+        entries = reversed(self._entries.copy())
+        return (entry for entry in entries if entry.block or not (entry.use and entry.use.is_over))

@@ -1,5 +1,6 @@
-"""Follows the transactions of SQLAlchemy's sessions through its public events. SQLAlchemy is never imported here."""
+"""Follows the transactions of SQLAlchemy's sessions through its events. SQLAlchemy is never imported here."""
 
+import contextlib
 import functools
 import itertools
 import re
@@ -35,10 +36,8 @@ next_moment = itertools.count(1).__next__
 class Transaction:
     """The outermost transaction of a session. It does not keep the session alive."""
 
-    def __init__(self, session: Any, *, has_seen_begin: bool) -> None:
+    def __init__(self, session: Any) -> None:
         self.session = weakref.ref(session)
-        # Otherwise the transaction is older than the listeners, and its connections are unknown.
-        self.has_seen_begin = has_seen_begin
         self.last_write = 0
         self.is_committing = False
         self.has_ended = False
@@ -84,8 +83,8 @@ _used: ContextVar[tuple[Callable[[], object], WeakSet[Transaction]]] = ContextVa
 
 
 def follow_sessions() -> bool:
-    """Adds the listeners once the application has imported SQLAlchemy's ORM. Returns whether it has."""
-    if is_imported := hasattr(sys.modules.get("sqlalchemy.orm"), "Session"):
+    """Adds the listeners once the application has imported SQLAlchemy's ORM, 1.4 or later. Returns whether it has."""
+    if is_imported := hasattr(getattr(sys.modules.get("sqlalchemy.orm"), "Session", None), "in_transaction"):
         _listen()
     return is_imported
 
@@ -118,19 +117,31 @@ def _sessions_in(frame: FrameType) -> list[Any]:
 
 @functools.cache
 def _listen() -> None:
+    """Avoids `do_orm_execute`: in some releases, any listener for it fails `yield_per` together with `selectinload`."""
     listen, session = sys.modules["sqlalchemy.event"].listen, sys.modules["sqlalchemy.orm"].Session
     listen(session, "after_transaction_end", _on_end)
     listen(session, "before_commit", _on_commit)
     listen(session, "after_flush", _on_flush)
     listen(session, "after_attach", lambda session, _object: _note_use(session))
-    listen(session, "do_orm_execute", _on_execute)
     listen(sys.modules["sqlalchemy.engine"].Engine, "before_cursor_execute", _on_statement)
     listen(session, "after_begin", _on_connection)
     listen(session, "after_transaction_create", _on_create)
+    _follow_open_transactions()
+
+
+def _follow_open_transactions() -> None:
+    """Finds the connections that sessions took before the listeners existed. No public interface lists them."""
+    sessions = getattr(sys.modules["sqlalchemy.orm.session"], "_sessions", {})
+    for session in sessions.copy().values():
+        # Another thread may still be initializing the session.
+        with contextlib.suppress(AttributeError):
+            transaction = session.get_transaction()
+            for connection, *_ in transaction._connections.copy().values() if transaction else ():
+                _on_connection(session, transaction, connection)
 
 
 def _transaction_of(session: Any) -> Transaction:
-    return _transactions.get(session) or _transactions.setdefault(session, Transaction(session, has_seen_begin=False))
+    return _transactions.get(session) or _transactions.setdefault(session, Transaction(session))
 
 
 def _note_use(session: Any, *, writes: bool = False) -> None:
@@ -144,18 +155,12 @@ def _note_use(session: Any, *, writes: bool = False) -> None:
 
 def _on_create(session: Any, transaction: Any) -> None:
     if transaction.parent is None:
-        _transactions[session] = Transaction(session, has_seen_begin=True)
+        _transactions[session] = Transaction(session)
         _note_use(session)
 
 
 def _on_connection(session: Any, _transaction: Any, connection: Any) -> None:
     _by_connection[connection] = _transaction_of(session)
-
-
-def _on_execute(state: Any) -> None:
-    session = state.session
-    if session.in_transaction() and not _transaction_of(session).has_seen_begin:
-        _note_use(session, writes=not state.is_select)
 
 
 def _on_statement(connection: Any, _cursor: Any, statement: str, *_: object) -> None:
@@ -180,10 +185,9 @@ def _autocommits(connection: Any) -> bool:
 
 
 def _on_flush(session: Any, _flush: Any) -> None:
-    transaction = _transaction_of(session)
-    _note_use(session, writes=not transaction.has_seen_begin)
+    _note_use(session)
     # The commit's own flush follows `before_commit`, and can wait for a row until a lease has ended.
-    if transaction.is_committing:
+    if _transaction_of(session).is_committing:
         _on_commit(session)
 
 
