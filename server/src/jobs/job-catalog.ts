@@ -205,14 +205,14 @@ export class JobCatalog {
     // All leases of the page are read together.
     const runs = await Promise.all(shown.map(({ records = [] }) => this.#runsOf(records)));
     const reports: JobReport[] = [];
-    for (const [index, { entry, key, namespace }] of shown.entries()) {
+    for (const [index, { entry, key, namespace, records = [] }] of shown.entries()) {
       const id = { namespace, key: key.slice(0, -1) };
       const found = runs[index] ?? [];
       const [newest] = found;
-      const due = newest && newest.atMs > nowMs ? await this.#records(id, nowMs, 2) : [];
-      const [latest, previous] = due.length > 0 ? await this.#runsOf(due.map(({ intent }) => intent)) : found;
+      const due = (newest && newest.atMs > nowMs ? await this.#records(id, nowMs, 2) : []).map(({ intent }) => intent);
+      const [latest, previous] = due.length > 0 ? await this.#runsOf(due) : found;
       const [times, facts] = [await this.#times(entry, nowMs), { newest, latest, previous }];
-      reports.push({ ...id, ...times, ...facts, ...judgeJob(times, facts) });
+      reports.push({ ...id, ...times, ...facts, ...judgeJob(times, facts, [...records, ...due]) });
       // The embedded store answers at once, so without this a listing would hold up extensions.
       if (index % SLICE === SLICE - 1) await this.#nextTurn();
     }

@@ -72,7 +72,8 @@ export interface MissedTicks {
   readonly hasMore: boolean;
 }
 
-export function judgeJob(times: JobTimes, { latest, newest, previous }: JobRuns): JobVerdict {
+/** `kept` are some records of the job. The latest run's is not enough: it may be unfinished, or have been rerun. */
+export function judgeJob(times: JobTimes, { latest, newest, previous }: JobRuns, kept: readonly Intent[]): JobVerdict {
   const { entry, keepMs, nowMs, ticks } = times;
   const retiredMs = entry && isRetirement(entry) ? entry.sinceMs : undefined;
   const counts = (run: Run | undefined): run is Run => run !== undefined && run.intent.begunAtMs > (retiredMs ?? -1);
@@ -85,7 +86,7 @@ export function judgeJob(times: JobTimes, { latest, newest, previous }: JobRuns)
       ? Math.max(begunAtMs, (ticks?.after(atMs) ?? 0) - ON_TIME_MS) > nowMs - keepMs
       : end.outcome.kind === 'failed';
   const failed = counts(ended) && !ended.isRunning && hasFailed(ended) ? ended : undefined;
-  const { isLate, nextTickMs } = findNextTick(times, latest);
+  const { isLate, nextTickMs } = findNextTick(times, latest, firstEnd(kept.map((intent) => ({ intent }))));
   const applies = { hung: isLate && isRunning, overdue: isLate && !isRunning, failed, early };
   const problems = JOB_PROBLEMS.filter((problem) => applies[problem]);
   const isRetired = retiredMs !== undefined && !counts(latest) && !counts(newest);
@@ -94,12 +95,16 @@ export function judgeJob(times: JobTimes, { latest, newest, previous }: JobRuns)
 }
 
 /** Returns the first tick that is still expected, and whether it makes the job overdue or hung. */
-function findNextTick(times: JobTimes, latest: Run | undefined): { nextTickMs: number | undefined; isLate: boolean } {
+function findNextTick(
+  times: JobTimes,
+  latest: Run | undefined,
+  keptMs: number,
+): { nextTickMs: number | undefined; isLate: boolean } {
   const { nowMs, ticks } = times;
   if (ticks === undefined) return { nextTickMs: undefined, isLate: false };
   const ranMs = latest !== undefined && latest.atMs <= nowMs ? latest.atMs : 0;
   if (!latest?.isRunning) {
-    const nextTickMs = ticks.after(Math.max(ranMs, expectedAfter(times, firstEnd(latest ? [latest] : []))));
+    const nextTickMs = ticks.after(Math.max(ranMs, expectedAfter(times, keptMs)));
     return { nextTickMs, isLate: nowMs - nextTickMs >= OVERDUE_MS };
   }
   // No later tick has run while a run holds its lease, so the retention period then hides none.
@@ -122,7 +127,7 @@ function expectedAfter(times: JobTimes, keptMs: number): number {
   return Math.max(declaredAfter(times), expiredAt(times.keepMs), Math.min(expiredAt(DEFAULT_KEEP_MS), keptMs));
 }
 
-function firstEnd(records: readonly TickRecord[]): number {
+function firstEnd(records: readonly Pick<TickRecord, 'intent'>[]): number {
   return Math.min(...records.map(({ intent }) => intent.end?.atMs ?? Infinity));
 }
 

@@ -663,4 +663,16 @@ describe('a tick without a record that is older than the default retention perio
     for (const name of ['billing', 'mail']) await jobs.goTo('01-06T00:00').declare(cron('0 3 1,5 * *'), name);
     expect((await jobs.goTo('01-20T00:00').list()).map(({ state }) => state)).to.deep.equal(['ok', 'overdue']);
   });
+
+  it('keeps its job overdue while the latest run is unknown, and after that has been settled', async () => {
+    const schedule = cron('0 3 1,2,5 * *');
+    await jobs.declare(schedule);
+    await jobs.goTo('01-01T03:00').run('01-01T03:00');
+    await jobs.goTo('01-02T03:00').run('01-02T03:00', 'crashed');
+    await jobs.goTo('01-06T00:00').declare(schedule);
+    expect(await jobs.states('01-20T00:00')).to.equal('overdue');
+    await jobs.run('01-02T03:00');
+    expect(await jobs.states('01-20T00:00')).to.equal('overdue');
+    expect(await oldestMissed()).to.equal(timeOf('01-05T03:00'));
+  });
 });
