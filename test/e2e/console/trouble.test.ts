@@ -48,7 +48,9 @@ describe('the console with jobs in trouble', () => {
     for (const name of ['billing', 'dead', 'fast', 'healthy', 'removed', 'stuck'])
       await post('DeclareJob', { name, cron: '0 * * * *', timeZone: name === 'removed' ? 'Asia/Tokyo' : 'UTC' });
     await deployment.database.client.query(`update holdfast.jobs set first_declared_at = now() - interval '1 day';
-      update holdfast.intents set begun_at = begun_at - interval '9 min' where key like '%/fast@%'`);
+      update holdfast.intents set begun_at = begun_at - interval '9 min' where key like '%/fast@%';
+      update holdfast.intents set begun_at = begun_at - interval '3 h' where key like '%/stuck@%';
+      update holdfast.leases set granted_at = granted_at - interval '3 h' where name like '%/stuck@%'`);
     await post('DeclareJob', { name: 'berlin', cron: '0 3 * * *', timeZone: 'Europe/Berlin' });
     await post('RetireJob', { name: 'removed' });
   });

@@ -113,6 +113,9 @@ describe('the states of jobs', () => {
     await haveRun(server, { dead: 3, healthy: 0, stuck: 4 });
 
     await runTick(server, 'stuck', 3 * HOUR, async () => {
+      const age = `update holdfast.intents set begun_at = begun_at - interval '3 h' where key like '%/stuck@%';
+        update holdfast.leases set granted_at = granted_at - interval '3 h' where name like '%/stuck@%'`;
+      await sql(primary, age);
       const states = ['dead overdue', 'healthy ok', 'stuck hung'];
       expect(await statesAt(server)).to.deep.equal(states);
       await sql(primary, 'create table replicated ()');

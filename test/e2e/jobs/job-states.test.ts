@@ -65,7 +65,9 @@ describe('the states of jobs on PostgreSQL', () => {
       );
     });
     await sql(`update holdfast.jobs set first_declared_at = now() - interval '1 day';
-      update holdfast.intents set begun_at = begun_at - interval '9 min' where key like '%/fast@%'`);
+      update holdfast.intents set begun_at = begun_at - interval '9 min' where key like '%/fast@%';
+      update holdfast.intents set begun_at = begun_at - interval '3 h' where key like '%/stuck@%';
+      update holdfast.leases set granted_at = granted_at - interval '3 h' where name like '%/stuck@%'`);
     await post(deployment.server(1), 'DeclareJob', { name: 'new@1', everyMs: 24 * HOUR });
   });
   after(async () => {
