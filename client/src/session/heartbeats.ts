@@ -43,7 +43,7 @@ export class Heartbeats {
     },
   ) {
     this.#overdue = new OverdueRequests(ctx, {
-      silentMs: () => (this.#unanswered === 0 ? 0 : ctx.clock.nowMs() - this.#silentSince.monotonicMs),
+      silentMs: () => this.#silentMs,
       probe: (overdue) => this.#probe(overdue),
       silent: events.onSilence,
     });
@@ -80,6 +80,15 @@ export class Heartbeats {
   /** Whether, by either clock, a further heartbeat should have been answered by now. */
   get isAnswerOverdue(): boolean {
     return new Deadline(this.#workedAt, this.ctx.intervalMs + ANSWER_MS).remainingMs(this.ctx.clock) < 0;
+  }
+
+  /** Whether the server has had time to answer a heartbeat, and has not. */
+  get isServerSilent(): boolean {
+    return this.#silentMs >= ANSWER_MS;
+  }
+
+  get #silentMs(): number {
+    return this.#unanswered === 0 ? 0 : this.ctx.clock.nowMs() - this.#silentSince.monotonicMs;
   }
 
   /** Adopts the server's heartbeat interval; 0 means unchanged. */

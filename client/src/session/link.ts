@@ -128,10 +128,11 @@ export class Link {
     this.#dismissals += 1;
   }
 
-  /** Drops the current stream and reconnects. */
-  drop(message: string): void {
+  /** Drops the current stream and reconnects. With `keepsTarget`, tries the same target first, unless it is moving. */
+  drop(message: string, { keepsTarget = false } = {}): void {
     const connection = this.#current;
     if (connection === undefined) return;
+    if (keepsTarget && this.#move === 'none') this.#lastTarget = connection.target - 1;
     connection.stream?.end();
     this.#closed(connection, { statusCode: UNAVAILABLE, message, failure: undefined });
   }

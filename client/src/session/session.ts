@@ -203,8 +203,10 @@ export class Session {
   /** Drops an unused stream that may stem from a snapshot of this process, so that the next one has a new session. */
   #dropOverdueStream(): void {
     const { outbox, requests } = this.#ctx;
+    // A pause of this process is no reason to leave a working server for one that may be down.
+    const keepsTarget = !this.#heartbeats.isServerSilent;
     if (outbox.open && requests.size === 0 && this.#heartbeats.isAnswerOverdue)
-      this.#link.drop('heartbeat overdue: the process was paused, or the server has not responded');
+      this.#link.drop('heartbeat overdue: the process was paused, or the server has not responded', { keepsTarget });
   }
 
   /** Starts a new session with new randomness, because the copies of a snapshot would share the old one's leases. */

@@ -91,6 +91,14 @@ describe('client: the copies of a snapshot', () => {
     expect(copy.stream.sent('acquire')).to.have.length(2);
   });
 
+  it('return to their server after a pause, but leave one that is silent', async () => {
+    const [paused, ignored] = [await ClientHarness.connected({}, 3), await ClientHarness.connected({}, 3)];
+    suspend(paused, 60_000);
+    await ignored.clock.advance(INTERVAL_MS + 1_001);
+    for (const harness of [paused, ignored]) await requestOnNextStream(harness);
+    expect([paused.stream.target, ignored.stream.target]).to.deep.equal([0, 1]);
+  });
+
   it('keep their stream and their session while they hold a lease', async () => {
     const harness = await ClientHarness.connected();
     await harness.hold('held');

@@ -86,6 +86,11 @@ final class Heartbeats {
         return session.ports.now().since(workedAt) > interval + OVERDUE_AFTER;
     }
 
+    /** Returns whether the server has had time to answer a heartbeat, and has not. */
+    boolean isServerSilent() {
+        return unanswered > 0 && session.now() - silentSince.monotonic() >= OVERDUE_AFTER;
+    }
+
     void onRequest() {
         if (!overdueTimer.isSet()) {
             watchForAnswers(OVERDUE_AFTER);

@@ -352,6 +352,13 @@ final class Link {
         }
     }
 
+    /** A pause of this process is no reason to leave a working server for one that may be down. */
+    void preferUnlessSilent(SessionStream stream) {
+        if (moving == Move.NONE && !stream.heartbeats.isServerSilent()) {
+            lastServer = stream.server - 1;
+        }
+    }
+
     private void resetBackoffIfStable() {
         if (current != null && session.now() - openedAtNanos >= STABLE_AFTER) {
             failures = 0;

@@ -158,6 +158,7 @@ public final class Session {
     void dropOverdueStream() {
         var stream = link.current;
         if (stream != null && sent.isEmpty() && stream.heartbeats.isAnswerOverdue()) {
+            link.preferUnlessSilent(stream);
             stream.onEnded(link.noAnswer());
         }
     }

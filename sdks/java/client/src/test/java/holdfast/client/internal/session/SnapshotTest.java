@@ -14,8 +14,12 @@ class SnapshotTest extends VirtualWorld {
     /** A session that has taken and released a lock. All copies have one state, and then other randomness. */
     private static final class Copy extends VirtualWorld {
         Copy(long number) {
+            this(number, List.of("a"));
+        }
+
+        Copy(long number, List<String> servers) {
             var seed = new AtomicLong();
-            session = new Session(this, () -> new Random(seed.incrementAndGet()), List.of("a"), "me", "default");
+            session = new Session(this, () -> new Random(seed.incrementAndGet()), servers, "me", "default");
             hold(terms("a")).release();
             server().answerRelease(Released.Outcome.OUTCOME_RELEASED);
             seed.set(1_000 * number);
@@ -88,6 +92,18 @@ class SnapshotTest extends VirtualWorld {
             copy.server().accept();
             copy.ask(terms("a"), 0);
         });
+    }
+
+    @Test
+    void anIdleSessionReturnsToItsServerAfterAPauseButLeavesASilentOne() {
+        var paused = new Copy(1, List.of("a", "b"));
+        paused.suspendedMs = 60_000;
+        paused.askOnNextStream();
+        assertThat(paused.dialed).extracting(each -> each.stream.server).containsExactly(0, 0);
+        var ignored = new Copy(1, List.of("a", "b"));
+        ignored.pass(6_001);
+        ignored.askOnNextStream();
+        assertThat(ignored.dialed).extracting(each -> each.stream.server).containsExactly(0, 1);
     }
 
     @Test
