@@ -6,12 +6,15 @@ import {
   readFileSync,
   readlinkSync,
   readSync,
+  unlinkSync,
   writeFileSync,
   writeSync,
 } from 'node:fs';
-import { dirname } from 'node:path';
+import { tmpdir } from 'node:os';
+import { dirname, join } from 'node:path';
 import { crc32 } from 'node:zlib';
 import { SystemClock } from '../../runtime/system-clock.js';
+import { randomId } from '../../runtime/system-random.js';
 
 /** Linux's flag for an unnamed file, which Node.js does not export. */
 const O_TMPFILE = 0o20000000 | constants.O_DIRECTORY;
@@ -19,6 +22,8 @@ const CHUNK_BYTES = 1_024 * 1_024;
 /** This many copied bytes are read again, to notice that the command has emptied the file and written more. */
 const TAIL_BYTES = 1_024;
 const POLL_MS = 20;
+/** Begins a file that is appended to, so that an emptying also shows if nothing has been copied yet. */
+const MARK = Buffer.of(0);
 
 /**
  * An unnamed file that a command writes to, and that is copied to this process's stdout or stderr as it grows. A pipe
@@ -31,6 +36,8 @@ const POLL_MS = 20;
 export class OutputFile {
   /** The first bytes of the output, at least as many as the constructor was asked to keep. */
   start = Buffer.alloc(0);
+  /** Whether the command has emptied the file, which may have lost output. */
+  wasEmptied = false;
   readonly #buffer = Buffer.allocUnsafe(CHUNK_BYTES);
   /** The size of the target before the copy. */
   readonly #offset: number;
@@ -47,16 +54,17 @@ export class OutputFile {
     private readonly keptBytes: number,
   ) {
     this.#offset = fstatSync(target).size;
+    if (!isSeekable) [this.#position, this.#tail] = [writeSync(writer, MARK, 0, MARK.length, 0), MARK];
   }
 
-  /** Makes the file in the directory of a regular file. Returns `undefined` if that fails, as it does outside Linux. */
+  /** Makes the file for a regular file. Returns `undefined` if that fails, as it does outside Linux. */
   static beside(target: 1 | 2, takesStderr: boolean, keptBytes: number): OutputFile | undefined {
     try {
       const [, flags = ''] = /^flags:\s+(\d+)/m.exec(readFileSync(`/proc/self/fdinfo/${target}`, 'utf8')) ?? [];
       // Without appending, a log that the command has emptied would continue after a gap of zeros.
       const append = takesStderr ? constants.O_APPEND : Number.parseInt(flags, 8) & constants.O_APPEND;
       const directory = dirname(readlinkSync(`/proc/self/fd/${target}`));
-      const writer = openSync(directory, O_TMPFILE | constants.O_RDWR | append, 0o600);
+      const writer = openUnnamed(directory, constants.O_RDWR | append);
       return new OutputFile(writer, target, append === 0, keptBytes);
     } catch {
       return undefined;
@@ -83,7 +91,7 @@ export class OutputFile {
     const tail = this.#tail;
     const read = this.#read(this.#position - tail.length);
     if (!read.subarray(0, tail.length).equals(tail)) {
-      [this.#position, this.#tail] = [0, Buffer.alloc(0)];
+      [this.#position, this.#tail, this.wasEmptied] = [0, Buffer.alloc(0), true];
       return true;
     }
     const bytes = read.subarray(tail.length);
@@ -124,6 +132,18 @@ export class OutputFile {
 
   #keep(bytes: Buffer): void {
     if (bytes.length > 0 && this.start.length < this.keptBytes) this.start = Buffer.concat([this.start, bytes]);
+  }
+}
+
+/** Falls back on the temporary directory if `directory` is read-only or lacks `O_TMPFILE`, as NFS and older overlays do. */
+function openUnnamed(directory: string, flags: number): number {
+  try {
+    return openSync(directory, O_TMPFILE | flags, 0o600);
+  } catch {
+    const path = join(tmpdir(), `holdfast-${randomId()}`);
+    const descriptor = openSync(path, constants.O_CREAT | constants.O_EXCL | flags, 0o600);
+    unlinkSync(path);
+    return descriptor;
   }
 }
 
