@@ -135,7 +135,7 @@ export class OutputFile {
   }
 }
 
-/** Falls back on the temporary directory if `directory` is read-only or lacks `O_TMPFILE`, as NFS and older overlays do. */
+/** Falls back on the temporary directory if `directory` is not writable or has no unnamed files, as on NFS. */
 function openUnnamed(directory: string, flags: number): number {
   try {
     return openSync(directory, O_TMPFILE | flags, 0o600);
