@@ -140,7 +140,9 @@ class PlainSession(Fixture):
                 self.assertEqual(self.notes(), ["later"])
         gc.collect()
         self.assertEqual(len(holdfast._orm._hooks), 0)
-        self.assertEqual(len(holdfast._orm.session_of(self.session).dispatch.after_begin), 1)
+        # The guard has added one listener to those that every session has.
+        listeners = holdfast._orm.session_of(self.session).dispatch.after_begin
+        self.assertEqual(len(listeners), len(Session().dispatch.after_begin) + 1)
 
     def test_a_lost_lease_fails_only_the_current_transaction(self) -> None:
         with holdfast.Client(SERVER) as client, client.lock("notes") as lease:
