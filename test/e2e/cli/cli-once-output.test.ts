@@ -167,16 +167,6 @@ describe('the output of holdfast once', () => {
     }
   });
 
-  it('reaches a file whole if no unnamed file can be made in its directory, and leaves no temporary file', async () => {
-    const script = `console.log('x'.repeat(${20 * BYTES - 1})); process.exit(0)`;
-    const setup = 'mkdir $DIR/removed $DIR/tmp; exec 5>$DIR/removed/out; rm -r $DIR/removed';
-    const once = `TMPDIR=$DIR/tmp HOLDFAST once elsewhere -- ${process.execPath} -e "${script}" >&5`;
-    const { stdout } = await bash(
-      `${setup}; ${once}; wc -c </dev/fd/5; find $DIR/tmp -type f -name 'holdfast-*'`,
-    ).result();
-    expect(stdout).to.equal(`${20 * BYTES}\n`);
-  });
-
   it('is copied to a file as it grows, and is recorded without what others write there', async () => {
     const once = (key: string, other: string): string =>
       `HOLDFAST once ${key} -- sh -c 'echo ${key}; until grep -q ${other} $DIR/shared; do sleep 0.1; done'`;
@@ -187,7 +177,7 @@ describe('the output of holdfast once', () => {
 
   it('keeps the order of both streams in one file, also through a pipe if no unnamed file can be made', async () => {
     const script = 'stat -L -c %F /dev/stderr | cut -c1-4; for i in 1 2 3; do echo out; echo err >&2; done';
-    for (const [kind, removal] of Object.entries({ regu: ':', fifo: 'rm -r $DIR/gone; export TMPDIR=$DIR/gone' })) {
+    for (const [kind, removal] of Object.entries({ regu: ':', fifo: 'rm -r $DIR/gone' })) {
       const line = `mkdir -p $DIR/gone; exec 5>$DIR/gone/log; ${removal}`;
       const { stdout } = await bash(
         `${line}; HOLDFAST once ${kind} -- sh -c '${script}' >&5 2>&1; cat /dev/fd/5`,

@@ -10,14 +10,11 @@ import {
   writeFileSync,
   writeSync,
 } from 'node:fs';
-import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { crc32 } from 'node:zlib';
 import { SystemClock } from '../../runtime/system-clock.js';
 import { randomId } from '../../runtime/system-random.js';
 
-/** Linux's flag for an unnamed file, which Node.js does not export. */
-const O_TMPFILE = 0o20000000 | constants.O_DIRECTORY;
 const CHUNK_BYTES = 1_024 * 1_024;
 /** This many copied bytes are read again, to notice that the command has emptied the file and written more. */
 const TAIL_BYTES = 1_024;
@@ -135,16 +132,12 @@ export class OutputFile {
   }
 }
 
-/** Falls back on the temporary directory if `directory` is not writable or has no unnamed files, as on NFS. */
+/** Creates a file and removes its name. `O_TMPFILE` would do both at once, but NFS lacks it. */
 function openUnnamed(directory: string, flags: number): number {
-  try {
-    return openSync(directory, O_TMPFILE | flags, 0o600);
-  } catch {
-    const path = join(tmpdir(), `holdfast-${randomId()}`);
-    const descriptor = openSync(path, constants.O_CREAT | constants.O_EXCL | flags, 0o600);
-    unlinkSync(path);
-    return descriptor;
-  }
+  const path = join(directory, `.holdfast-${randomId()}`);
+  const descriptor = openSync(path, constants.O_CREAT | constants.O_EXCL | flags, 0o600);
+  unlinkSync(path);
+  return descriptor;
 }
 
 /** Lets the lease's extensions run between two chunks. */
