@@ -127,9 +127,15 @@ func (s *Session) isIdle() bool { return len(s.pending)+len(s.sent) == 0 }
 // dropOverdueStream ends an unused stream that may stem from a snapshot of this process, so that the next one has a new
 // session.
 func (s *Session) dropOverdueStream() {
-	if s.current != nil && len(s.sent) == 0 && s.current.isAnswerOverdue() {
-		s.current.Ended(s.unavailable("no answer to a heartbeat"))
+	st := s.current
+	if st == nil || len(s.sent) > 0 || !st.isAnswerOverdue() {
+		return
 	}
+	// A pause of this process is no reason to leave a working server for one that may be down.
+	if isSilent := st.unanswered > 0 && s.now()-st.silentSince.Monotonic >= overdueAfter; !isSilent && s.moving == noMove {
+		s.lastServer = st.Server - 1
+	}
+	st.Ended(s.unavailable("no answer to a heartbeat"))
 }
 
 // newIdentity starts a new session with new randomness, because the copies of a snapshot would share the old one's

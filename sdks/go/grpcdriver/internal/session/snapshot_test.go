@@ -68,6 +68,21 @@ func TestCopiesOfASnapshotShareNeitherASessionNorASecret(t *testing.T) {
 	}
 }
 
+func TestAnIdleSessionLeavesItsServerAfterAPauseOnlyIfThatIsSilent(t *testing.T) {
+	for server, pause := range []func(*fixture){
+		func(f *fixture) { f.suspended = time.Minute },
+		func(f *fixture) { f.pass(6*second + ms) },
+	} {
+		f := start(t, "a", "b")
+		f.hold(driver.Request{}).release()
+		f.latest().answer(f.latest().last().Id, &pb.Released{Outcome: pb.Released_OUTCOME_RELEASED})
+		pause(f)
+		f.request(driver.Request{})
+		f.connectNext()
+		equal(f, len(f.wires) == 2 && f.Server() == server, true)
+	}
+}
+
 func TestAnIdleSessionKeepsAStreamThatAnswers(t *testing.T) {
 	f := restore(t, 1)
 	f.onFrame = func(w *wire, frame *pb.ClientFrame) {
