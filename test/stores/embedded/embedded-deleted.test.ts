@@ -165,7 +165,7 @@ describe('a deleted or replaced data directory', () => {
     await new StoreOperations(() => original).granted('held', holder);
     await original.close();
     await cp(join(parent, 'original'), directory, { recursive: true });
-    const found = [];
+    const found: unknown[] = [];
     for (const path of [join(parent, 'original'), directory]) {
       const store = await openDirectory(path);
       found.push([heldIn(store).length, store.sessions.earlier(holder.sessionId)?.leases.length]);
