@@ -109,7 +109,10 @@ describe('a table that requires the guard', () => {
   for (const release of RELEASES) {
     it(`upgrades the schema of ${release.version}, and works with its client and after its installGuard`, async () => {
       const old = release.postgresClient();
-      const write = (token: bigint) => old.guardedTransaction(pool, leaseOf(token).tokens, (tx) => tx.query(WRITE));
+      const write = (token: bigint) =>
+        release.isAtLeast('0.17.0')
+          ? old.fencedTransaction(pool, leaseOf(token), (tx) => tx.query(WRITE))
+          : old.guardedTransaction(pool, leaseOf(token).tokens, (tx) => tx.query(WRITE));
       await pool.query('drop schema holdfast_guard cascade');
       await old.installGuard(pool);
       await write(7n);

@@ -50,8 +50,12 @@ const OBJECTS = `select relname as name from pg_class where relnamespace = 'hold
   union all select proname from pg_proc where pronamespace = 'holdfast'::regnamespace`;
 /** The functions of earlier schemas that the upgrade drops. */
 const DROPPED = ['pulse', 'adopt', 'adopt_shared'];
+const PULSE = `pulse(600000, '0/0', false)`;
+const HEARTBEAT = `heartbeat('old', 'row', 0, 600000, '0/0', false, '', 0)`;
 /** Fills the tables that every release has. */
-const FILL = `select holdfast.pulse(600000, '0/0', false), holdfast.lock_key('numbered');
+const fill = (
+  schema: number,
+): string => `select holdfast.${schema < 30 ? PULSE : HEARTBEAT}, holdfast.lock_key('numbered');
   select holdfast.acquire('old', 'infinity', 0, '0/0', false, '{default}', '{held}', array[gen_random_uuid()],
     '{"{}"}', '{l}', '{s}', '{c}', '{600000}', '{600000}', '{f}');
   select holdfast.acquire_shared('old', 'infinity', 0, '0/0', '{1}', '{1}', '{default}', '{read}',
@@ -130,7 +134,7 @@ describe('the PostgreSQL store schema', () => {
       await install(release);
       const objects = (await sql(OBJECTS)).map(({ name }) => name).filter((name) => !DROPPED.includes(name));
       expect(objects).to.have.members(objectsAt(release.schema));
-      await sql(FILL);
+      await sql(fill(release.schema));
       const before = await sql(DATA);
       expect(before).to.have.length(7);
 
@@ -207,7 +211,7 @@ describe('the PostgreSQL store schema', () => {
     const { pid } = await vacuuming('client backend');
     const refusal = applyMigrations(options()).catch(String);
     await until(LOCK_WAIT);
-    await sql(`set local lock_timeout = '100ms'; ${FILL}`);
+    await sql(`set local lock_timeout = '100ms'; ${fill(V0_12.schema)}`);
     expect(await refusal).to.include('lock timeout');
     await Promise.all([vacuum, sql(`select pg_cancel_backend(${pid})`)]);
 
