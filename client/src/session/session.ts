@@ -53,6 +53,7 @@ export class Session {
   /** Whether the first connection is still being made, which keeps the process alive. */
   #connecting = false;
   #secret: Buffer = Buffer.alloc(0);
+  #firstId: string | undefined;
   readonly #ctx: SessionContext;
   readonly #releases: Releases;
   readonly #losses: UnobservedLosses;
@@ -225,6 +226,7 @@ export class Session {
     // A stream that is still open may gain requests before the new one takes over.
     this.#resumes = requests.size > 0 || outbox.open;
     if (!this.#resumes) this.#renewIdentity();
+    this.#firstId ??= this.id;
     const value = {
       protocolVersion: PROTOCOL_VERSION,
       sessionId: this.id,
@@ -233,6 +235,7 @@ export class Session {
       namespace: options.namespace,
       resume: this.#resumes,
       ...(!this.#ctx.hasOneTarget && { knowsOtherServers: true }),
+      ...(this.#firstId !== this.id && { firstSessionId: this.#firstId }),
     };
     outbox.offer(stream, { $case: 'open', value });
   }

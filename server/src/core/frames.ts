@@ -32,6 +32,7 @@ export interface OpenFrame {
   readonly namespace: string;
   readonly resume: boolean;
   readonly knowsOtherServers?: boolean;
+  readonly firstSessionId?: string;
 }
 
 export interface ResumeFrame {

@@ -93,7 +93,14 @@ export interface Open {
    * True if the client has the address of another server. A server whose store calls are slower than those of other
    * servers then advises a move early, with `Extended.store_unavailable`.
    */
-  knowsOtherServers?: boolean | undefined;
+  knowsOtherServers?:
+    | boolean
+    | undefined;
+  /**
+   * The id of the client's first session, if this is a later one. It lets `holdfast doctor` count the broken streams of
+   * one client together, and proves nothing. A value that is no UUIDv7 is ignored.
+   */
+  firstSessionId?: string | undefined;
 }
 
 /**
@@ -546,6 +553,7 @@ function createBaseOpen(): Open {
     namespace: "",
     resume: false,
     knowsOtherServers: undefined,
+    firstSessionId: undefined,
   };
 }
 
@@ -571,6 +579,9 @@ export const Open: MessageFns<Open> = {
     }
     if (message.knowsOtherServers !== undefined) {
       writer.uint32(56).bool(message.knowsOtherServers);
+    }
+    if (message.firstSessionId !== undefined) {
+      writer.uint32(66).string(message.firstSessionId);
     }
     return writer;
   },
@@ -644,6 +655,14 @@ export const Open: MessageFns<Open> = {
             message.knowsOtherServers = reader.bool();
             continue;
           }
+          case 8: {
+            if (tag !== 66) {
+              break;
+            }
+
+            message.firstSessionId = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -668,6 +687,7 @@ export const Open: MessageFns<Open> = {
     message.namespace = object.namespace ?? "";
     message.resume = object.resume ?? false;
     message.knowsOtherServers = object.knowsOtherServers ?? undefined;
+    message.firstSessionId = object.firstSessionId ?? undefined;
     return message;
   },
 };

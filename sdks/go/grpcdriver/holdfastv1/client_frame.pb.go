@@ -374,8 +374,11 @@ type Open struct {
 	// True if the client has the address of another server. A server whose store calls are slower than those of other
 	// servers then advises a move early, with `Extended.store_unavailable`.
 	KnowsOtherServers *bool `protobuf:"varint,7,opt,name=knows_other_servers,json=knowsOtherServers,proto3,oneof" json:"knows_other_servers,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// The id of the client's first session, if this is a later one. It lets `holdfast doctor` count the broken streams of
+	// one client together, and proves nothing. A value that is no UUIDv7 is ignored.
+	FirstSessionId *string `protobuf:"bytes,8,opt,name=first_session_id,json=firstSessionId,proto3,oneof" json:"first_session_id,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Open) Reset() {
@@ -455,6 +458,13 @@ func (x *Open) GetKnowsOtherServers() bool {
 		return *x.KnowsOtherServers
 	}
 	return false
+}
+
+func (x *Open) GetFirstSessionId() string {
+	if x != nil && x.FirstSessionId != nil {
+		return *x.FirstSessionId
+	}
+	return ""
 }
 
 // Lists leases and requests from before a reconnect. Send as many frames as needed to keep each message within 64 KiB,
@@ -1363,7 +1373,7 @@ const file_holdfast_v1_client_frame_proto_rawDesc = "" +
 	"\x06extend\x18\t \x01(\v2\x13.holdfast.v1.ExtendH\x00R\x06extend\x12*\n" +
 	"\x05close\x18\n" +
 	" \x01(\v2\x12.holdfast.v1.CloseH\x00R\x05closeB\x06\n" +
-	"\x04kind\"\x9b\x02\n" +
+	"\x04kind\"\xdf\x02\n" +
 	"\x04Open\x12)\n" +
 	"\x10protocol_version\x18\x01 \x01(\rR\x0fprotocolVersion\x12\x1d\n" +
 	"\n" +
@@ -1373,8 +1383,10 @@ const file_holdfast_v1_client_frame_proto_rawDesc = "" +
 	"clientName\x12\x1c\n" +
 	"\tnamespace\x18\x05 \x01(\tR\tnamespace\x12\x16\n" +
 	"\x06resume\x18\x06 \x01(\bR\x06resume\x123\n" +
-	"\x13knows_other_servers\x18\a \x01(\bH\x00R\x11knowsOtherServers\x88\x01\x01B\x16\n" +
-	"\x14_knows_other_servers\"P\n" +
+	"\x13knows_other_servers\x18\a \x01(\bH\x00R\x11knowsOtherServers\x88\x01\x01\x12-\n" +
+	"\x10first_session_id\x18\b \x01(\tH\x01R\x0efirstSessionId\x88\x01\x01B\x16\n" +
+	"\x14_knows_other_serversB\x13\n" +
+	"\x11_first_session_id\"P\n" +
 	"\x06Resume\x122\n" +
 	"\aentries\x18\x01 \x03(\v2\x18.holdfast.v1.ResumeEntryR\aentries\x12\x12\n" +
 	"\x04last\x18\x02 \x01(\bR\x04last\"\x95\x03\n" +

@@ -175,8 +175,10 @@ export class RecentProblems {
   }
 
   /** Records a broken stream, except during an outage, in which clients reconnect in search of a server that works. */
-  streamBroke({ clientName, id: sessionId }: Pick<Session, 'clientName' | 'id'>, lastedMs: number): void {
+  streamBroke(session: Pick<Session, 'clientName' | 'id'> & Partial<Pick<Session, 'firstId'>>, lastedMs: number): void {
     if (lastedMs < MIN_STREAM_MS || this.storeOutages.isOngoing) return;
+    // An idle client has a new session for each stream.
+    const { clientName, firstId: sessionId = session.id } = session;
     this.#brokenStreams.add(sessionId, { sessionId, clientName, lastedMs });
   }
 

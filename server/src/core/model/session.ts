@@ -136,6 +136,8 @@ export class SessionState<Request extends SessionRequest<Request>, Resource> imp
   moveAcknowledgedAtMs = Number.NEGATIVE_INFINITY;
   /** Whether the client has said that it has the address of another server. */
   knowsOtherServers = false;
+  /** The id that the client reports for its first session, if this is a later one. Only for diagnostics. */
+  firstId: string | undefined;
   /** When this server last advised the client to move. */
   advisedAtMs = Number.NEGATIVE_INFINITY;
   /** The id of the client's latest frame. Ids must increase. */

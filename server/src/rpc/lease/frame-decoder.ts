@@ -167,6 +167,7 @@ function convertFrame({ kind }: WireFrame, id: number, caller: Caller): ClientFr
       return { kind: 'extend', id, requestId: safeNumber(kind.value.requestId, 'request_id') };
     case 'open': {
       const secret = secretOf(kind.value.sessionSecret, 'session_secret');
+      const { firstSessionId = '' } = kind.value;
       return {
         kind: 'open',
         id,
@@ -178,6 +179,7 @@ function convertFrame({ kind }: WireFrame, id: number, caller: Caller): ClientFr
         namespace: kind.value.namespace,
         resume: kind.value.resume,
         ...(kind.value.knowsOtherServers && { knowsOtherServers: true }),
+        ...(isUuidV7(firstSessionId) && { firstSessionId }),
       };
     }
     case 'resume':

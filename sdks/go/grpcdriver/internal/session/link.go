@@ -122,7 +122,7 @@ func (st *Stream) Connected() {
 	st.queue(&pb.ClientFrame{Id: s.lastOpenID, Kind: &pb.ClientFrame_Open{Open: &pb.Open{
 		ProtocolVersion: protocolVersion, SessionId: s.id, SessionSecret: s.secret,
 		ClientName: s.options.Name, Namespace: s.options.Namespace, Resume: st.announcedResume,
-		KnowsOtherServers: new(len(s.options.Servers) > 1),
+		KnowsOtherServers: new(len(s.options.Servers) > 1), FirstSessionId: s.firstID,
 	}}})
 	s.limitAttempt()
 }

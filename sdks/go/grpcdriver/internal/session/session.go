@@ -47,6 +47,7 @@ type Session struct {
 	options Options
 	random  *rand.ChaCha8
 	id      string
+	firstID *string // nil during the first session
 	secret  []byte
 	lastID  uint64
 	// limits are those of the latest server.
@@ -141,6 +142,9 @@ func (s *Session) dropOverdueStream() {
 // newIdentity starts a new session with new randomness, because the copies of a snapshot would share the old one's
 // leases. The id is a UUIDv7.
 func (s *Session) newIdentity() {
+	if s.firstID == nil && s.lastOpenID > 0 {
+		s.firstID = new(s.id)
+	}
 	s.random = rand.NewChaCha8(s.ports.NewSeed())
 	ms, b := s.ports.Now().Wall.Milliseconds(), s.newSecret()
 	b[0], b[2] = b[0]&0x0f|0x70, b[2]&0x3f|0x80

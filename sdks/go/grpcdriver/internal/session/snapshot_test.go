@@ -62,6 +62,7 @@ func TestCopiesOfASnapshotShareNeitherASessionNorASecret(t *testing.T) {
 			request(b)
 			openA, openB := a.latest().frames[0].GetOpen(), b.latest().frames[0].GetOpen()
 			equal(a, openA.Resume || openA.SessionId == openB.SessionId, false)
+			equal(a, openA.GetFirstSessionId(), a.wires[0].frames[0].GetOpen().SessionId)
 			equal(a, bytes.Equal(openA.SessionSecret, openB.SessionSecret), false)
 			equal(a, bytes.Equal(a.latest().last().GetAcquire().Secret, b.latest().last().GetAcquire().Secret), false)
 		})

@@ -168,6 +168,7 @@ class Link:
             namespace=session.options.namespace,
             resume=stream.announced_resume,
             knows_other_servers=self._count > 1,
+            first_session_id=session.first_id,
         )
         stream.queue(ClientFrame(id=self._last_open_id, open=opening))
         self._limit_attempt(stream)

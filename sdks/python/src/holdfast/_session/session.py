@@ -36,6 +36,7 @@ class Session:
     def __init__(self, loop: Loop, dial: Callable[[Stream, Connection | None], Connection], options: Options) -> None:
         self.loop, self.dial, self.options = loop, dial, options
         self.id, self.secret, self.last_id = "", b"", 0
+        self.first_id: str | None = None
         # Those of the latest server.
         self.limits = Limits(default_ttl_ms=30_000)
         self.leases_pinned = False
@@ -59,6 +60,7 @@ class Session:
 
     def renew_identity(self) -> None:
         """Takes its randomness from the system, because a generator in memory is the same in copies of a snapshot."""
+        self.first_id = self.first_id or self.id or None
         self.id, self.secret = str(uuid.uuid7()), os.urandom(SECRET_BYTES)
 
     async def close(self) -> None:

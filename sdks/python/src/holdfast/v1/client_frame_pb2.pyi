@@ -110,8 +110,9 @@ class LeaseIds(_message.Message):
     def __init__(self, lease_ids: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class Open(_message.Message):
-    __slots__ = ["client_name", "knows_other_servers", "namespace", "protocol_version", "resume", "session_id", "session_secret"]
+    __slots__ = ["client_name", "first_session_id", "knows_other_servers", "namespace", "protocol_version", "resume", "session_id", "session_secret"]
     CLIENT_NAME_FIELD_NUMBER: _ClassVar[int]
+    FIRST_SESSION_ID_FIELD_NUMBER: _ClassVar[int]
     KNOWS_OTHER_SERVERS_FIELD_NUMBER: _ClassVar[int]
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     PROTOCOL_VERSION_FIELD_NUMBER: _ClassVar[int]
@@ -119,13 +120,14 @@ class Open(_message.Message):
     SESSION_ID_FIELD_NUMBER: _ClassVar[int]
     SESSION_SECRET_FIELD_NUMBER: _ClassVar[int]
     client_name: str
+    first_session_id: str
     knows_other_servers: bool
     namespace: str
     protocol_version: int
     resume: bool
     session_id: str
     session_secret: bytes
-    def __init__(self, protocol_version: _Optional[int] = ..., session_id: _Optional[str] = ..., session_secret: _Optional[bytes] = ..., client_name: _Optional[str] = ..., namespace: _Optional[str] = ..., resume: bool = ..., knows_other_servers: bool = ...) -> None: ...
+    def __init__(self, protocol_version: _Optional[int] = ..., session_id: _Optional[str] = ..., session_secret: _Optional[bytes] = ..., client_name: _Optional[str] = ..., namespace: _Optional[str] = ..., resume: bool = ..., knows_other_servers: bool = ..., first_session_id: _Optional[str] = ...) -> None: ...
 
 class Permit(_message.Message):
     __slots__ = ["capacity", "of", "resizable", "slot", "slots", "weight"]

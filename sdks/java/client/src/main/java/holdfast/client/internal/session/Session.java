@@ -168,6 +168,9 @@ public final class Session {
      * is a UUIDv7.
      */
     void renewIdentity() {
+        if (!identity.hasFirstSessionId() && !identity.getSessionId().isEmpty()) {
+            identity.setFirstSessionId(identity.getSessionId());
+        }
         random = newRandom.get();
         long high = ((ports.now().wall() / MILLISECOND) << 16) | 0x7000 | random().nextLong(0x1000);
         long low = (random().nextLong() >>> 2) | Long.MIN_VALUE;
