@@ -30,7 +30,7 @@ function useLedgerOf(release: Release) {
     const options = {
       records: recordsIn(pool),
       fingerprint,
-      ...(client !== parts.oldClient && { requireCompletion: true }),
+      ...((client !== parts.oldClient || release.isAtLeast('0.17.0')) && { requireCompletion: true }),
     };
     return client.once(key, options, (attempt) => attempt.transaction(pool, work));
   };
