@@ -24,8 +24,10 @@ function kindSizeBound(kind: ClientFrame['kind']): number {
       return kind.value.entries.reduce((sum, entry) => sum + resumeEntrySizeBound(entry), 2);
     case 'heldList':
       return FRAME_ID_BYTES * kind.value.requestIds.length + NUMBER_BYTES + 8;
-    case 'open':
-      return text(kind.value.clientName) + text(kind.value.namespace) + text(kind.value.sessionId) + 48;
+    case 'open': {
+      const { clientName, firstSessionId = '', namespace, sessionId } = kind.value;
+      return text(clientName) + text(namespace) + text(sessionId) + text(firstSessionId) + 48;
+    }
     case 'heartbeat':
       return 3 * NUMBER_BYTES;
     case 'release':
