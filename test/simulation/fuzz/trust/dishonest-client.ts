@@ -80,6 +80,7 @@ export class DishonestClient {
         clientName: this.#or('red-1', TEXTS),
         namespace: this.#or('', TEXTS),
         knowsOtherServers: random.chance(0.5),
+        firstSessionId: this.#or(this.#anyLease().sessionId, TEXTS),
       },
     });
     for (let last = !resume; !last;) {
