@@ -142,7 +142,7 @@ export class DishonestClient {
   /** Makes a unary call about locks or idempotency records. */
   #call() {
     const { random } = this;
-    const [names, namespace, text] = [this.#names(), this.#or('', TEXTS), this.#or('red', TEXTS, 0.3)];
+    const [names, namespace, text] = [this.#names(), this.#or('', TEXTS, 0.1), this.#or('red', TEXTS, 0.3)];
     const size = random.chance(0.7) ? { of: this.#or(1, SIZES) } : { weight: this.#or(2, SIZES), capacity: 3 };
     const permit = { name: names[0], resizable: random.chance(0.5), ...size };
     const lock = {
