@@ -75,7 +75,7 @@ describe('the recipes for operators, repeated and with a failing step', () => {
 
   it('copy idempotency records, and fail while work is in progress', async () => {
     const [old, fresh] = await Promise.all([serve(), serve()]);
-    const copy = () => succeeds(recipe('changing-stores', 'intents export'), { OLD: old.address, NEW: fresh.address });
+    const copy = () => succeeds(recipe('stores', 'intents export'), { OLD: old.address, NEW: fresh.address });
     await using client = await connect(old.address);
     expect(await client.once('payment', {}, copy)).to.include({ result: false });
     expect([await copy(), await copy()]).to.deep.equal([true, true]);

@@ -219,7 +219,7 @@ describe('the documented deployment', () => {
   });
 
   it('uses only known environment variables', () => {
-    const text = pageText(PAGE) + pageText(REDIS_PAGE) + pageText('docs/operations/containers.md');
+    const text = pageText(PAGE) + pageText(REDIS_PAGE);
     const named = [...text.matchAll(/HOLDFAST_\w+/g)].map(([name]) => [name, 'x'] as const);
     expect(named).to.have.length.above(2);
     expect(unknownVariables(Object.fromEntries(named))).to.deep.equal([]);

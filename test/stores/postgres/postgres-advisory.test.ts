@@ -75,7 +75,7 @@ describe('leases with advisory locks', () => {
     await here.granted('a', grantee('h', LONG));
     const waiter = await database.server.client(database.name);
     const locked = waiter.query(`select pg_advisory_lock(holdfast.lock_key('a'))`);
-    const text = blocksOf('', pageText('docs/operations/postgres.md')).find((block) =>
+    const text = blocksOf('', pageText('docs/operations/postgres-advisory.md')).find((block) =>
       block.text.includes('not w.granted'),
     )?.text;
     const [waits] = await eventually(PATIENCE_MS, 'somebody who waits', async () => {
