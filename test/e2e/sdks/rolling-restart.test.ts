@@ -33,7 +33,8 @@ describe("every SDK and its earlier releases, with mutual TLS and the manual's c
     rmSync(folder, { recursive: true });
   });
 
-  it('keeps its lease through a rolling restart of three replicas with many sessions', async () => {
+  // One process makes the TLS handshakes of all the sessions, and must finish them within their leases.
+  it('keeps its lease through a rolling restart of three replicas with many sessions (timed)', async () => {
     const named = (address: string): string => address.replace('127.0.0.1', 'localhost');
     const endpoints = deployment.servers.map((each) => ({
       address: named(each.address),
