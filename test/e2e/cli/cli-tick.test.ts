@@ -242,7 +242,7 @@ describe('holdfast tick', () => {
   });
 
   describe('as the manual shows it', () => {
-    const pages = ['docs/guides/scheduled-jobs.md', 'docs/reference/schedulers.md', 'docs/reference/cli.md'];
+    const pages = ['docs/guides/scheduled-jobs.md', 'docs/guides/monitoring-jobs.md', 'docs/reference/cli.md'];
     const blocks = pages.flatMap((page) => blocksOf(page, pageText(page)));
     const block = (part: string): string =>
       blocks.find(({ text }) => text.includes(part))?.text ?? expect.fail(`no block with ${part}`);

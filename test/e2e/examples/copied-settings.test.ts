@@ -7,7 +7,7 @@ import { ProxyTls } from '#support/proxy-tls.js';
 import { type ServerProcess, startServer } from '#support/server-process.js';
 
 const DEPLOYMENT = 'docs/operations/deployment.md';
-const SCHEDULERS = 'docs/reference/schedulers.md';
+const SCHEDULERS = 'docs/guides/scheduled-jobs.md';
 
 type Variables = Record<string, string>;
 
@@ -39,7 +39,7 @@ describe("the manual's settings for schedulers", () => {
   });
 
   for (const [scheduler, variables] of Object.entries({
-    crontab: () => assignments(block('docs/guides/scheduled-jobs.md', 'PATH=')),
+    crontab: () => assignments(block(SCHEDULERS, 'PATH=')),
     timer: () => assignments(block(SCHEDULERS, 'OnCalendar=')),
     CronJob: cronJobVariables,
   })) {

@@ -76,7 +76,7 @@ describe('monitoring jobs', () => {
   });
 
   it("recovers after the guide's rerun of a failed night", async () => {
-    const page = 'docs/guides/scheduled-jobs.md';
+    const page = 'docs/guides/monitoring-jobs.md';
     const [command, script] = blocksOf(page, pageText(page)).filter(({ words }) => words.includes('rerun'));
     writeFileSync(join(folder.path, 'billing.mjs'), 'export const bill = (night) => console.log(night.toISOString());');
     writeFileSync(join(folder.path, 'rerun.mjs'), script?.text ?? expect.fail('the guide has no rerun'));

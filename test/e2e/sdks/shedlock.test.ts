@@ -15,14 +15,14 @@ import { BUILD_LIMIT_MS, jdbcUrl, outputOf, QUICK_JVM } from '#support/sdks/java
 import { startServer } from '#support/server-process.js';
 import { requireTools } from '#support/tools.js';
 
-const GUIDE = 'docs/guides/java.md';
+const GUIDES = pageText('docs/guides/spring.md') + pageText('docs/guides/coming-from-shedlock.md');
 const PERIOD_MS = 20_000;
 const SKEW_MS = 300;
 /** After a promotion, grants pause for about the maximum TTL. */
 const TTLS = ['--max-ttl', '8s', '--default-ttl', '8s'];
 
 const snippet = (tag: string): string =>
-  (blocksOf(GUIDE, pageText(GUIDE)).find(({ words }) => words.includes(tag))?.text ?? '')
+  (blocksOf('', GUIDES).find(({ words }) => words.includes(tag))?.text ?? '')
     .replace('0 0 3 * * *', `*/${PERIOD_MS / 1_000} * * * * *`)
     .replace('lockAtLeastFor = "5m"', 'lockAtLeastFor = "5s"');
 

@@ -14,10 +14,11 @@ import { ProxyTls } from '#support/proxy-tls.js';
 import { BUILD_LIMIT_MS, jdbcUrl, MAVEN, outputOf, QUICK_JVM } from '#support/sdks/java.js';
 
 const EXAMPLE = 'examples/spring-counter';
-const [GUIDE, TESTING] = ['docs/guides/java.md', 'docs/guides/testing-your-code.md'];
+const GUIDES = ['docs/guides/java.md', 'docs/guides/spring.md', 'docs/guides/coming-from-shedlock.md'];
+const TESTING = 'docs/guides/testing-your-code.md';
 const PROXIES = 'docs/operations/proxies.md';
 const blocks = [
-  ...blocksOf(GUIDE, pageText(GUIDE)),
+  ...GUIDES.flatMap((page) => blocksOf(page, pageText(page))),
   ...blocksOf(TESTING, pageText(TESTING)).filter(({ language }) => language === 'java'),
 ];
 /** The example's own version of Boot, and the oldest supported one. */

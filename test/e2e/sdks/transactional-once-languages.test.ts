@@ -29,8 +29,9 @@ const KEYS = 1_000;
 const KEYS_AT_ONCE = 6;
 const KEYS_PER_KILL = 80;
 
+const JAVA_GUIDES = pageText('docs/guides/java.md') + pageText('docs/guides/spring.md');
 const snippet = (tag: string): string | undefined =>
-  blocksOf('', pageText('docs/guides/java.md')).find(({ words }) => words.includes(tag))?.text;
+  blocksOf('', JAVA_GUIDES).find(({ words }) => words.includes(tag))?.text;
 
 /** A Boot application that calls each of the guide's Java snippets twice. It also tries a read-only transaction. */
 const GUIDE = `package guide;
