@@ -236,7 +236,8 @@ monitoring: { clientTlsSecretName: prometheus }`;
 
   it('creates pods from every value, and from the plain manifest', async () => {
     await kubectl('create', 'priorityclass', 'high', '--value=1000');
-    const examples = [...pageText(GUIDE).matchAll(/^\|.*?\| `(\w+: [^`]+)`/gm)].map(([, value = '']) => parse(value));
+    const tables = pageText(GUIDE) + pageText('ops/helm/holdfast/README.md');
+    const examples = [...tables.matchAll(/(?:\||Example:) `(\w+: [^`]+)`/g)].map(([, value = '']) => parse(value));
     expect(examples).to.have.length.above(5);
     for (const example of examples)
       await helm('template', chart, '--values', write('example.yaml', example), ...permitted);
