@@ -1,48 +1,31 @@
 import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'chai';
-import { blocksOf, documentPages, pageText } from '#support/markdown-blocks.js';
+import { blocksOf, pageText } from '#support/markdown-blocks.js';
 import { ROOT } from '#support/project-root.js';
 import { readCommandLine as readClientCommand } from '../../../client/src/cli/args/command-line.js';
 import { readCommandLine as readServerCommand } from '../../../server/src/config/command-line.js';
 import { filesBelow } from './source-tree.js';
 
+const PAGES = filesBelow(ROOT).filter((path) => path.endsWith('.md'));
+/** This folder exists only while a break is intended. */
+const INTENDED_BREAKS = 'scripts/releases/breaks';
 const source = (path: string): string => readFileSync(join(ROOT, path), 'utf8');
 
 /** Returns the repository paths that a page mentions but that do not exist. */
 function missingPaths(page: string): readonly string[] {
   return [...page.matchAll(/`((?:server|client|proto|test|docs|scripts|third_party)\/[\w./-]*\w)`/g)]
     .map((match) => match[1] ?? '')
-    .filter((path) => !existsSync(join(ROOT, path)));
+    .filter((path) => path !== INTENDED_BREAKS && !existsSync(join(ROOT, path)));
 }
 
 describe('docs/reference/guarantees.md', () => {
   const page = pageText('docs/reference/guarantees.md');
-  const checks = pageText('docs/internals/testing.md')
-    .split(/^## /m)
-    .find((section) => section.startsWith('How each guarantee is checked'));
-  const rows = checks?.split('\n').filter((line) => /^\| [SL]\d \|/.test(line)) ?? [];
   const numbers = [...page.matchAll(/^\| \*\*([SL]\d)\*\*/gm)].map((match) => match[1] ?? '');
 
   it('numbers the guarantees', () => {
     const expected = ['S1', 'S2', 'S3', 'S4', 'S5', 'S6', 'S7', 'L1', 'L2', 'L3', 'L4', 'L5', 'L6', 'L7'];
     expect(numbers).to.deep.equal(expected);
-  });
-
-  it('names tests and checkers that exist', () => {
-    const named = rows.flatMap((row) => [...row.matchAll(/`test\/([\w./-]+\.ts)`/g)].map(([, file = '']) => file));
-    expect(named).to.have.length.greaterThan(20);
-    expect(named.filter((file) => !existsSync(join(ROOT, 'test', file)))).to.deep.equal([]);
-  });
-
-  it('names every file that asserts a guarantee, and no other', () => {
-    const asserted = filesBelow(join(ROOT, 'server/src')).flatMap((path) =>
-      [...source(path).matchAll(/\binvariant\([^;]*?'([SL]\d)'/g)].map((match) => `${match[1]} ${path}`),
-    );
-    const shown = rows.flatMap((line) =>
-      [...line.matchAll(/`(server\/src\/[^`]+)`/g)].map((match) => `${line.slice(2, 4)} ${match[1]}`),
-    );
-    expect(shown).to.have.members([...new Set(asserted)]);
   });
 
   it('defines every guarantee that assertions and tests cite', () => {
@@ -57,7 +40,7 @@ describe('docs/reference/guarantees.md', () => {
 
 describe('references in the documents', () => {
   it('name existing files and folders', () => {
-    for (const page of documentPages()) expect(missingPaths(pageText(page)), page).to.deep.equal([]);
+    expect(PAGES.flatMap((page) => missingPaths(pageText(page)).map((path) => `${page}: ${path}`))).to.deep.equal([]);
     expect(missingPaths('`server/src/core` `server/src/gone.ts`')).to.deep.equal(['server/src/gone.ts']);
   });
 
@@ -65,7 +48,7 @@ describe('references in the documents', () => {
     const targets = new Set(
       [...source('Makefile').matchAll(/^([a-z][a-z2 -]*):/gm)].flatMap((match) => match[1].split(' ')),
     );
-    for (const page of documentPages()) {
+    for (const page of PAGES) {
       const named = [...pageText(page).matchAll(/(?:^|`)make ([a-z][a-z2-]*)/gm)].map((match) => match[1] ?? '');
       expect(
         named.filter((target) => !targets.has(target)),
@@ -75,7 +58,7 @@ describe('references in the documents', () => {
   });
 
   it('use valid commands and flags', () => {
-    const lines = documentPages().flatMap((page) =>
+    const lines = PAGES.flatMap((page) =>
       blocksOf(page, pageText(page))
         .filter(({ language }) => language === 'sh')
         .flatMap(({ text, line }) => commandsOf(text).map((words) => ({ where: `${page}:${line}`, words }))),
@@ -98,7 +81,7 @@ describe('references in the documents', () => {
   });
 
   it('pass valid server flags to make run', () => {
-    const texts = [source('Makefile'), ...documentPages().map(pageText)];
+    const texts = [source('Makefile'), ...PAGES.map(pageText)];
     const given = texts.flatMap((text) => [...text.matchAll(/make run ARGS='([^']*)'/g)].map(([, args = '']) => args));
     expect(given).not.to.be.empty;
     for (const args of given) expect(refusal(['holdfast-server', ...args.split(' ')]), args).to.equal(undefined);

@@ -1,4 +1,4 @@
-import { existsSync, readFileSync } from 'node:fs';
+import { existsSync } from 'node:fs';
 import { join, posix } from 'node:path';
 import { expect } from 'chai';
 import { documentPages, pageText } from '#support/markdown-blocks.js';
@@ -59,9 +59,7 @@ describe('documents', () => {
     const pages = filesBelow(ROOT).filter((path) => path.endsWith('.md'));
     expect(pages).to.include('docs/internals/architecture.md');
     const exists = (path: string): boolean => existsSync(join(ROOT, path));
-    expect(pages.flatMap((page) => missingFiles(page, readFileSync(join(ROOT, page), 'utf8'), exists))).to.deep.equal(
-      [],
-    );
+    expect(pages.flatMap((page) => missingFiles(page, pageText(page), exists))).to.deep.equal([]);
 
     const text = '[a](../README.md#x) [b](https://example.org) [c](#here) `[d](x.md)` [e](gone.md) `test/gone.test.ts`';
     expect(missingFiles('docs/a.md', text, (path) => path === 'README.md')).to.deep.equal([
@@ -71,11 +69,30 @@ describe('documents', () => {
   });
 
   it('link to headings that exist', () => {
-    const read = (path: string): string => readFileSync(join(ROOT, path), 'utf8');
+    const read = (path: string): string => (existsSync(join(ROOT, path)) ? pageText(path) : '');
     const pages = filesBelow(ROOT).filter((path) => path.endsWith('.md'));
     expect(pages.flatMap((page) => missingHeadings(page, read(page), read))).to.deep.equal([]);
 
     const text = '## The `ls` command\n[a](#the-ls-command) [b](#gone) [c](b.md#x-y) [d](b.md#x)';
     expect(missingHeadings('docs/a.md', text, () => '# X, y')).to.deep.equal(['docs/a.md: #gone', 'docs/a.md: b.md#x']);
+  });
+
+  it('exist wherever code, messages and alert rules name them', () => {
+    const files = filesBelow(ROOT).filter(
+      (path) => /\.(ts|mjs|py|go|java|proto|sql|ya?ml|json)$/.test(path) && !path.endsWith('/documents.test.ts'),
+    );
+    const named = files.flatMap((file) =>
+      [...pageText(file).matchAll(/\b(docs\/[\w/-]+\.md)(?:#([\w-]+))?/g)].map(([, page = '', anchor]) => ({
+        file,
+        page,
+        anchor,
+      })),
+    );
+    expect(named).not.to.be.empty;
+    const missing = named.filter(
+      ({ page, anchor }) =>
+        !existsSync(join(ROOT, page)) || (anchor !== undefined && !anchorsOf(pageText(page)).includes(anchor)),
+    );
+    expect(missing).to.deep.equal([]);
   });
 });
