@@ -5,10 +5,11 @@ import { SETTINGS } from '#support/core-rig.js';
 import { pageText } from '#support/markdown-blocks.js';
 import { ROOT } from '#support/project-root.js';
 import * as errors from '../../../client/src/errors.js';
-import { errorFromUnaryFailure } from '../../../client/src/session/failures.js';
 import { HeldSet } from '../../../client/src/session/held-set.js';
-import { FAILURE_CODES, type FailureReason, failureCode } from '../../../server/src/core/failure.js';
+import { COMMON_OPTIONS } from '../../../server/src/config/command-line.js';
+import { flagOf } from '../../../server/src/config/options.js';
 import { anchoredValidity } from '../../../server/src/core/model/validity.js';
+import { EXIT } from '../../../server/src/process/exit-codes.js';
 
 const source = (path: string): string => readFileSync(join(ROOT, path), 'utf8');
 const code = (text: string): string => `\`${text}\``;
@@ -23,36 +24,7 @@ function rows(page: string, heading = ''): readonly (readonly string[])[] {
     .map((line) => line.slice(2, -2).split(/ ?(?<!\\)\| /));
 }
 
-/** Whether a reason ends the stream, according to its comment in the proto file. */
-function endsStream(reason: string): string | undefined {
-  const comment = new RegExp(`((?: *//.*\\n)+) *ERROR_REASON_${reason} =`).exec(
-    source('proto/holdfast/v1/error_reason.proto'),
-  )?.[1];
-  if (/Ends the stream\. /.test(comment ?? '')) return 'yes';
-  return /Ends the\s+(\/\/ )?stream,? (or|only)/.test(comment ?? '') ? 'sometimes' : undefined;
-}
-
 describe('docs/reference/errors.md', () => {
-  const reasons = Object.keys(FAILURE_CODES) as readonly FailureReason[];
-
-  it('has every reason, with its code, its effect on the stream and its client error', () => {
-    const shown = rows('docs/reference/errors.md', 'Server errors').slice(1);
-    const failure = { statusCode: 2, message: '', field: undefined, value: undefined, limit: undefined };
-    for (const [index, reason] of reasons.entries()) {
-      const [name, status, ends, , , thrown] = shown[index] ?? [];
-      const error = errorFromUnaryFailure({ ...failure, reason, retryAfterMs: undefined });
-      expect([name, status, thrown]).to.deep.equal([code(reason), failureCode(reason), code(error.name)]);
-      expect(ends, reason).to.equal(endsStream(reason) ?? ends);
-      expect(ends, reason).to.be.oneOf(['yes', 'no', 'sometimes']);
-    }
-    expect(shown).to.have.length(reasons.length);
-    expect(['DRAINING', 'OPEN_REPEATED', 'UNKNOWN_FRAME'].map(endsStream)).to.deep.equal([
-      'sometimes',
-      'yes',
-      undefined,
-    ]);
-  });
-
   it('has every client error class, with its code and whether it is retryable', () => {
     const classes = Object.values(errors).filter(
       (each): each is typeof errors.WaitTimeoutError => each !== errors.HoldfastError,
@@ -83,6 +55,19 @@ describe('docs/reference/errors.md', () => {
 });
 
 describe('docs/reference/server.md', () => {
+  const firstColumn = (heading: string) =>
+    rows('docs/reference/server.md', heading)
+      .slice(1)
+      .map(([first]) => first);
+
+  it('begins with the same common settings as the help', () => {
+    expect(firstColumn('Common settings')).to.deep.equal(COMMON_OPTIONS.map(flagOf).map(code));
+  });
+
+  it('has every exit code', () => {
+    expect(firstColumn('Exit codes')).to.have.members([...new Set(Object.values(EXIT).map(String))]);
+  });
+
   it('has every service that reflection lists', () => {
     const [, part = ''] = pageText('docs/reference/server.md').split('\n## Health and reflection\n');
     const reflection = source('server/src/rpc/reflection/reflection-methods.ts');

@@ -8,30 +8,49 @@
 
 /**
  * Why something failed. `google.rpc.ErrorInfo.reason` carries the name of a value without the prefix `ERROR_REASON_`;
- * `google.rpc.ErrorInfo.domain` is `holdfast`.
+ * `google.rpc.ErrorInfo.domain` is `holdfast`. A reason leaves a session's stream open unless its comment says
+ * otherwise.
  */
 export enum ErrorReason {
   /** ERROR_REASON_UNSPECIFIED - Never sent. */
   ERROR_REASON_UNSPECIFIED = 0,
-  /** ERROR_REASON_MESSAGE_UNDECODABLE - Ends the stream. A message could not be decoded: malformed protobuf, or text that is not valid UTF-8. */
+  /**
+   * ERROR_REASON_MESSAGE_UNDECODABLE - Ends the stream. The message is malformed protobuf, has text that is not valid UTF-8, or is JSON that does not fit
+   * the request. Correct the client.
+   */
   ERROR_REASON_MESSAGE_UNDECODABLE = 1,
-  /** ERROR_REASON_TOO_MANY_FRAMES - Ends the stream. A message carried more frames than `Limits.max_frames_per_message`. */
+  /**
+   * ERROR_REASON_TOO_MANY_FRAMES - Ends the stream. A message carried more frames than `Limits.max_frames_per_message`. Send the frames in several
+   * messages.
+   */
   ERROR_REASON_TOO_MANY_FRAMES = 2,
-  /** ERROR_REASON_OPEN_EXPECTED - Ends the stream. The first frame was not `Open`. */
+  /** ERROR_REASON_OPEN_EXPECTED - Ends the stream. The first frame was not `Open`. Correct the client. */
   ERROR_REASON_OPEN_EXPECTED = 3,
-  /** ERROR_REASON_OPEN_REPEATED - Ends the stream. A second `Open`. */
+  /** ERROR_REASON_OPEN_REPEATED - Ends the stream. The stream had a second `Open`. Open another stream instead. */
   ERROR_REASON_OPEN_REPEATED = 4,
-  /** ERROR_REASON_FRAME_ID_NOT_RISING - Ends the stream. A frame's id is 0, too large, or not greater than the session's earlier ids. */
+  /**
+   * ERROR_REASON_FRAME_ID_NOT_RISING - Ends the stream. A frame's id is 0, too large, or not greater than the session's earlier ids. Keep counting across
+   * streams.
+   */
   ERROR_REASON_FRAME_ID_NOT_RISING = 5,
-  /** ERROR_REASON_RESUME_MISPLACED - Ends the stream. A frame other than `Resume` before the last `Resume`, or a `Resume` that was not announced. */
+  /** ERROR_REASON_RESUME_MISPLACED - Ends the stream. Another frame came before the last `Resume`, or a `Resume` was not announced. Correct the client. */
   ERROR_REASON_RESUME_MISPLACED = 6,
-  /** ERROR_REASON_PROTOCOL_VERSION_UNSUPPORTED - Ends the stream. The server does not speak the client's protocol version; `limit` names the one it speaks. */
+  /**
+   * ERROR_REASON_PROTOCOL_VERSION_UNSUPPORTED - Ends the stream. The server does not speak the client's protocol version; `limit` names the one it speaks. Upgrade
+   * the older of the two.
+   */
   ERROR_REASON_PROTOCOL_VERSION_UNSUPPORTED = 7,
-  /** ERROR_REASON_SESSION_SECRET_MISMATCH - Ends the stream. The session exists with a different secret. */
+  /** ERROR_REASON_SESSION_SECRET_MISMATCH - Ends the stream. The session exists with a different secret. Generate a new session id. */
   ERROR_REASON_SESSION_SECRET_MISMATCH = 8,
-  /** ERROR_REASON_SESSION_SUPERSEDED - Ends the stream. A newer stream of the same session took over. */
+  /**
+   * ERROR_REASON_SESSION_SUPERSEDED - Ends the stream. A newer stream of the same session took over. If your client has not reconnected, two clients use
+   * one session id.
+   */
   ERROR_REASON_SESSION_SUPERSEDED = 9,
-  /** ERROR_REASON_SLOW_READER - Ends the stream. The client did not read for too long and the server's bound for unsent frames was reached. */
+  /**
+   * ERROR_REASON_SLOW_READER - Ends the stream. The client did not read for too long, and the server's bound for unsent frames was reached. Resume
+   * the session, and read continuously.
+   */
   ERROR_REASON_SLOW_READER = 10,
   /**
    * ERROR_REASON_DRAINING - Ends the stream, or refuses the request. The server is shutting down, or the client ignored a `Draining` frame. Use
@@ -39,44 +58,57 @@ export enum ErrorReason {
    */
   ERROR_REASON_DRAINING = 11,
   /**
-   * ERROR_REASON_FIELD_INVALID - A field is invalid; `field`, `value` and `limit` give its name, its value and the allowed values.
-   * Ends the stream only if the field belongs to `Open`.
+   * ERROR_REASON_FIELD_INVALID - A field is invalid, such as a TTL above `--max-ttl`; `field`, `value` and `limit` give its name, its value and the
+   * allowed values. Ends the stream only if the field belongs to `Open`.
    */
   ERROR_REASON_FIELD_INVALID = 12,
-  /** ERROR_REASON_UNKNOWN_FRAME - The frame's kind is not known to this server. */
+  /** ERROR_REASON_UNKNOWN_FRAME - The server does not know this kind of frame. Upgrade the server. */
   ERROR_REASON_UNKNOWN_FRAME = 13,
   /**
-   * ERROR_REASON_LIMIT_REACHED - A server limit was reached; `field` names the quantity and `limit` its maximum. Ends the stream if the limit is on
-   * sessions, streams or resume entries.
+   * ERROR_REASON_LIMIT_REACHED - A limit of the session, the identity, the resource or the server was reached; `field` names the quantity and
+   * `limit` its maximum. Retry after the given delay, reduce the load, or raise the limit. Ends the stream if the limit
+   * is on sessions, streams or resume entries.
    */
   ERROR_REASON_LIMIT_REACHED = 14,
-  /** ERROR_REASON_LEASE_LOST - The lease is not held by this session (any more). */
+  /** ERROR_REASON_LEASE_LOST - The session or lock key does not hold the lease (any more), or the key was released. Acquire again, with a new key. */
   ERROR_REASON_LEASE_LOST = 15,
-  /** ERROR_REASON_STORE_UNAVAILABLE - The store cannot be reached or cannot answer. Held leases run to the end of their validity. */
+  /**
+   * ERROR_REASON_STORE_UNAVAILABLE - The server cannot serve the call now: its store is unavailable, it is overloaded, or it cannot fetch `--jwt-keys`.
+   * Held leases stay valid until they expire. Retry after the given delay.
+   */
   ERROR_REASON_STORE_UNAVAILABLE = 16,
-  /** ERROR_REASON_INTERNAL - Ends the stream. An internal error; see the server's log. */
+  /** ERROR_REASON_INTERNAL - Ends the stream. The server has a bug, which it logs as `defect`. Reconnect, and report the bug. */
   ERROR_REASON_INTERNAL = 17,
-  /** ERROR_REASON_ORDER_REFUSED - An admin command was refused, or the store did not confirm it; the message says which. */
+  /**
+   * ERROR_REASON_ORDER_REFUSED - An admin command was refused, or the store did not confirm it; the message says which. An unconfirmed command may
+   * have taken effect. Also refuses a tick that would repeat a period, and a rerun of a time that is no tick.
+   */
   ERROR_REASON_ORDER_REFUSED = 18,
-  /** ERROR_REASON_STORE_WITHOUT_NODES - The call is about store nodes, and this server's store has none. */
+  /** ERROR_REASON_STORE_WITHOUT_NODES - The call is about store nodes, and this server's store has none. To end a lease, use `holdfast revoke`. */
   ERROR_REASON_STORE_WITHOUT_NODES = 19,
   /**
    * ERROR_REASON_UNAUTHENTICATED - Ends the stream. The access token or client certificate is missing, invalid or expired; the message gives the
    * remedy.
    */
   ERROR_REASON_UNAUTHENTICATED = 20,
-  /** ERROR_REASON_TLS_REQUIRED - Ends the stream. The call used plain text on a TLS port. */
+  /** ERROR_REASON_TLS_REQUIRED - Ends the stream. The call used plain text on a TLS port. Connect with TLS. */
   ERROR_REASON_TLS_REQUIRED = 21,
   /**
    * ERROR_REASON_DEADLOCK - The request is part of a deadlock. The message lists the leases and clients in the cycle, as does the metadata
    * field `cycle` in JSON. Release your leases, then acquire all resources in one request.
    */
   ERROR_REASON_DEADLOCK = 22,
-  /** ERROR_REASON_INTENTS_NOT_KEPT - This server does not store idempotency records; the message says how to enable them. */
+  /** ERROR_REASON_INTENTS_NOT_KEPT - This server has no store for idempotency records. Configure `--intents-url`. */
   ERROR_REASON_INTENTS_NOT_KEPT = 23,
-  /** ERROR_REASON_NOT_PERMITTED - The caller is authenticated, but lacks the permission on this name, or on `*` if the call requires that. */
+  /**
+   * ERROR_REASON_NOT_PERMITTED - The caller is authenticated, but lacks the permission on this name, or on `*` if the call requires that. Ask the
+   * operator for the permission.
+   */
   ERROR_REASON_NOT_PERMITTED = 24,
-  /** ERROR_REASON_HELD - `LockService` only. Another client holds the lock; the message names it. */
+  /**
+   * ERROR_REASON_HELD - `LockService` only. Another client holds the lock; the message names it. Try later, or wait. The metadata field
+   * `holder` is `unknown` if the server saw no holder, as when the wait ended before the store had decided.
+   */
   ERROR_REASON_HELD = 25,
   /** ERROR_REASON_ASK_AGAIN - `LockService` only. The wait continues: repeat the call unchanged. */
   ERROR_REASON_ASK_AGAIN = 26,

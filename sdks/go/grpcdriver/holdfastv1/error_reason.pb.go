@@ -22,66 +22,78 @@ const (
 )
 
 // Why something failed. `google.rpc.ErrorInfo.reason` carries the name of a value without the prefix `ERROR_REASON_`;
-// `google.rpc.ErrorInfo.domain` is `holdfast`.
+// `google.rpc.ErrorInfo.domain` is `holdfast`. A reason leaves a session's stream open unless its comment says
+// otherwise.
 type ErrorReason int32
 
 const (
 	// Never sent.
 	ErrorReason_ERROR_REASON_UNSPECIFIED ErrorReason = 0
-	// Ends the stream. A message could not be decoded: malformed protobuf, or text that is not valid UTF-8.
+	// Ends the stream. The message is malformed protobuf, has text that is not valid UTF-8, or is JSON that does not fit
+	// the request. Correct the client.
 	ErrorReason_ERROR_REASON_MESSAGE_UNDECODABLE ErrorReason = 1
-	// Ends the stream. A message carried more frames than `Limits.max_frames_per_message`.
+	// Ends the stream. A message carried more frames than `Limits.max_frames_per_message`. Send the frames in several
+	// messages.
 	ErrorReason_ERROR_REASON_TOO_MANY_FRAMES ErrorReason = 2
-	// Ends the stream. The first frame was not `Open`.
+	// Ends the stream. The first frame was not `Open`. Correct the client.
 	ErrorReason_ERROR_REASON_OPEN_EXPECTED ErrorReason = 3
-	// Ends the stream. A second `Open`.
+	// Ends the stream. The stream had a second `Open`. Open another stream instead.
 	ErrorReason_ERROR_REASON_OPEN_REPEATED ErrorReason = 4
-	// Ends the stream. A frame's id is 0, too large, or not greater than the session's earlier ids.
+	// Ends the stream. A frame's id is 0, too large, or not greater than the session's earlier ids. Keep counting across
+	// streams.
 	ErrorReason_ERROR_REASON_FRAME_ID_NOT_RISING ErrorReason = 5
-	// Ends the stream. A frame other than `Resume` before the last `Resume`, or a `Resume` that was not announced.
+	// Ends the stream. Another frame came before the last `Resume`, or a `Resume` was not announced. Correct the client.
 	ErrorReason_ERROR_REASON_RESUME_MISPLACED ErrorReason = 6
-	// Ends the stream. The server does not speak the client's protocol version; `limit` names the one it speaks.
+	// Ends the stream. The server does not speak the client's protocol version; `limit` names the one it speaks. Upgrade
+	// the older of the two.
 	ErrorReason_ERROR_REASON_PROTOCOL_VERSION_UNSUPPORTED ErrorReason = 7
-	// Ends the stream. The session exists with a different secret.
+	// Ends the stream. The session exists with a different secret. Generate a new session id.
 	ErrorReason_ERROR_REASON_SESSION_SECRET_MISMATCH ErrorReason = 8
-	// Ends the stream. A newer stream of the same session took over.
+	// Ends the stream. A newer stream of the same session took over. If your client has not reconnected, two clients use
+	// one session id.
 	ErrorReason_ERROR_REASON_SESSION_SUPERSEDED ErrorReason = 9
-	// Ends the stream. The client did not read for too long and the server's bound for unsent frames was reached.
+	// Ends the stream. The client did not read for too long, and the server's bound for unsent frames was reached. Resume
+	// the session, and read continuously.
 	ErrorReason_ERROR_REASON_SLOW_READER ErrorReason = 10
 	// Ends the stream, or refuses the request. The server is shutting down, or the client ignored a `Draining` frame. Use
 	// another server or retry later.
 	ErrorReason_ERROR_REASON_DRAINING ErrorReason = 11
-	// A field is invalid; `field`, `value` and `limit` give its name, its value and the allowed values.
-	// Ends the stream only if the field belongs to `Open`.
+	// A field is invalid, such as a TTL above `--max-ttl`; `field`, `value` and `limit` give its name, its value and the
+	// allowed values. Ends the stream only if the field belongs to `Open`.
 	ErrorReason_ERROR_REASON_FIELD_INVALID ErrorReason = 12
-	// The frame's kind is not known to this server.
+	// The server does not know this kind of frame. Upgrade the server.
 	ErrorReason_ERROR_REASON_UNKNOWN_FRAME ErrorReason = 13
-	// A server limit was reached; `field` names the quantity and `limit` its maximum. Ends the stream if the limit is on
-	// sessions, streams or resume entries.
+	// A limit of the session, the identity, the resource or the server was reached; `field` names the quantity and
+	// `limit` its maximum. Retry after the given delay, reduce the load, or raise the limit. Ends the stream if the limit
+	// is on sessions, streams or resume entries.
 	ErrorReason_ERROR_REASON_LIMIT_REACHED ErrorReason = 14
-	// The lease is not held by this session (any more).
+	// The session or lock key does not hold the lease (any more), or the key was released. Acquire again, with a new key.
 	ErrorReason_ERROR_REASON_LEASE_LOST ErrorReason = 15
-	// The store cannot be reached or cannot answer. Held leases run to the end of their validity.
+	// The server cannot serve the call now: its store is unavailable, it is overloaded, or it cannot fetch `--jwt-keys`.
+	// Held leases stay valid until they expire. Retry after the given delay.
 	ErrorReason_ERROR_REASON_STORE_UNAVAILABLE ErrorReason = 16
-	// Ends the stream. An internal error; see the server's log.
+	// Ends the stream. The server has a bug, which it logs as `defect`. Reconnect, and report the bug.
 	ErrorReason_ERROR_REASON_INTERNAL ErrorReason = 17
-	// An admin command was refused, or the store did not confirm it; the message says which.
+	// An admin command was refused, or the store did not confirm it; the message says which. An unconfirmed command may
+	// have taken effect. Also refuses a tick that would repeat a period, and a rerun of a time that is no tick.
 	ErrorReason_ERROR_REASON_ORDER_REFUSED ErrorReason = 18
-	// The call is about store nodes, and this server's store has none.
+	// The call is about store nodes, and this server's store has none. To end a lease, use `holdfast revoke`.
 	ErrorReason_ERROR_REASON_STORE_WITHOUT_NODES ErrorReason = 19
 	// Ends the stream. The access token or client certificate is missing, invalid or expired; the message gives the
 	// remedy.
 	ErrorReason_ERROR_REASON_UNAUTHENTICATED ErrorReason = 20
-	// Ends the stream. The call used plain text on a TLS port.
+	// Ends the stream. The call used plain text on a TLS port. Connect with TLS.
 	ErrorReason_ERROR_REASON_TLS_REQUIRED ErrorReason = 21
 	// The request is part of a deadlock. The message lists the leases and clients in the cycle, as does the metadata
 	// field `cycle` in JSON. Release your leases, then acquire all resources in one request.
 	ErrorReason_ERROR_REASON_DEADLOCK ErrorReason = 22
-	// This server does not store idempotency records; the message says how to enable them.
+	// This server has no store for idempotency records. Configure `--intents-url`.
 	ErrorReason_ERROR_REASON_INTENTS_NOT_KEPT ErrorReason = 23
-	// The caller is authenticated, but lacks the permission on this name, or on `*` if the call requires that.
+	// The caller is authenticated, but lacks the permission on this name, or on `*` if the call requires that. Ask the
+	// operator for the permission.
 	ErrorReason_ERROR_REASON_NOT_PERMITTED ErrorReason = 24
-	// `LockService` only. Another client holds the lock; the message names it.
+	// `LockService` only. Another client holds the lock; the message names it. Try later, or wait. The metadata field
+	// `holder` is `unknown` if the server saw no holder, as when the wait ended before the store had decided.
 	ErrorReason_ERROR_REASON_HELD ErrorReason = 25
 	// `LockService` only. The wait continues: repeat the call unchanged.
 	ErrorReason_ERROR_REASON_ASK_AGAIN ErrorReason = 26

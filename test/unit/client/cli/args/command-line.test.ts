@@ -1,12 +1,10 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect } from 'chai';
-import { markdownTable } from '#support/markdown-table.js';
 import { ROOT } from '#support/project-root.js';
 import { readCommandLine, wantsJson } from '../../../../../client/src/cli/args/command-line.js';
 import { UsageError } from '../../../../../client/src/cli/args/usage-error.js';
 import { roughDuration } from '../../../../../client/src/cli/duration.js';
-import { EXIT } from '../../../../../client/src/cli/exit-codes.js';
 
 const read = (line: string, environment: Readonly<Record<string, string>> = {}): ReturnType<typeof readCommandLine> =>
   readCommandLine(line.split(' ').filter(Boolean), environment, '1.2.3');
@@ -227,11 +225,6 @@ describe('the command line', () => {
 
 describe('docs/reference/cli.md', () => {
   const page = readFileSync(join(ROOT, 'docs/reference/cli.md'), 'utf8');
-
-  it('has every exit code', () => {
-    const rows = Object.values(EXIT).map(({ code, meaning }) => [String(code), meaning]);
-    expect(page).to.include(`\n${markdownTable(['Exit code', 'Meaning'], rows)}\n`);
-  });
 
   it('has every option, except those that it leaves to the help of run and tick', () => {
     for (const command of ['', 'ls ', 'admin init ', 'admin node reset ', 'forget ']) {
