@@ -57,6 +57,7 @@ generate-all: $(INSTALLED) ## regenerate every generated file; needs protoc, and
 	scripts/generators/generate
 	scripts/build
 	scripts/generators/list-chart-variables
+	node --import tsx --conditions @holdfast/source scripts/generators/reference-tables.ts
 	node test/packaging/chart-readme.ts
 	go=$$(scripts/tools/go-toolchain) && PATH=$$go:$$PATH node scripts/generators/generate-openapi.mjs
 	scripts/generators/generate-go-stubs
