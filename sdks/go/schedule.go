@@ -45,7 +45,7 @@ type Job struct {
 func (c *Client) Schedule(
 	ctx context.Context, name string, job Job, run func(lease *Lease, at time.Time) error, options ...Option,
 ) error {
-	// The rules are those of docs/internals/jobs.md, which all clients share.
+	// The rules are those of client/src/jobs/README.md, which all clients share.
 	s := &schedule{Client: c, Job: job, template: tickCall{name: name}}
 	if err := job.check(); err != nil {
 		return s.fail(err)

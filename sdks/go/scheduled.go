@@ -60,7 +60,7 @@ type tickKey struct{}
 func (c *Client) RunScheduled(
 	ctx context.Context, name string, tick Tick, run func(lease *Lease, at time.Time) error, options ...Option,
 ) (TickOutcome, error) {
-	// The rules are those of docs/internals/jobs.md, which all clients share.
+	// The rules are those of client/src/jobs/README.md, which all clients share.
 	t, err := c.newTickCall(name, tick, run, options)
 	if err != nil {
 		return "", err

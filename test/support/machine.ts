@@ -29,7 +29,7 @@ export function setupText(): string {
 }
 
 /** Excludes the files that a benchmark run writes. */
-const APART = [':!test/bench/results', ':!docs'] as const;
+const APART = [':!test/bench/results', ':!*.md', ':!docs'] as const;
 
 /** Returns the commit, with `-dirty` if tracked files other than the results have changed. */
 export function commitText(): string {

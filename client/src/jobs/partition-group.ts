@@ -5,7 +5,7 @@ import type { WatchedChanges } from '../watching/watch-call.js';
 /**
  * The lock names of a partition group: the workers that divide a set of partitions through `client.runPartitions`. Each
  * worker holds a membership lock, whose value is the digest of its list of partitions, and one lock for each partition
- * that it owns, whose value is the worker's id. docs/internals/jobs.md has the rules for all SDKs.
+ * that it owns, whose value is the worker's id. client/src/jobs/README.md has the rules for all SDKs.
  *
  * @internal
  */

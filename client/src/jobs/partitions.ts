@@ -118,7 +118,7 @@ interface Task {
  * One `client.runPartitions` call. The worker announces itself by holding a membership lock, and watches the group's
  * locks to compute its share: the number of partitions that it should own. It takes free partitions up to its share,
  * and gives up those beyond it. An outdated view is harmless, because a function runs only under its partition's lease,
- * and a worker with a count looks for other counts with a new watch before it starts. docs/internals/jobs.md has the
+ * and a worker with a count looks for other counts with a new watch before it starts. client/src/jobs/README.md has the
  * rules.
  */
 class PartitionWorker {

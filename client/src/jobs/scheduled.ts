@@ -21,7 +21,7 @@ import { Tick } from './tick.js';
 /**
  * Implements `client.runScheduled` for one tick, which is one scheduled time of a job. Every replica of the application
  * makes this call. The run lock, `<name>`, keeps runs from overlapping. The tick lock, `<name>/tick/<time>`, picks the
- * one replica that may run this tick, or with `catchUp` the tick's record does. docs/internals/jobs.md has the rules
+ * one replica that may run this tick, or with `catchUp` the tick's record does. client/src/jobs/README.md has the rules
  * for all SDKs.
  *
  * @internal

@@ -1,4 +1,4 @@
-// Runs the rules of "Declaring a schedule" in docs/internals/jobs.md.
+// Runs the rules of "Declaring a schedule" in client/src/jobs/README.md.
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';

@@ -1,4 +1,4 @@
-// Runs the table of outcomes in docs/internals/jobs.md. Most rows wait for a lease or an outage, so all run at once.
+// Runs the table of outcomes in client/src/jobs/README.md. Most rows wait for a lease or an outage, so all run at once.
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type Client, connect } from '@holdfast/client';
 import { expect } from 'chai';
@@ -15,7 +15,7 @@ import { tickKey } from '../../../client/src/jobs/tick-key.js';
 
 type Row = readonly [ending: string, meanwhile: string, record: string, answer: string, retry: string];
 
-const TABLE = /^\| The function \|.*\n.*\n((?:\|.*\n)+)/m.exec(pageText('docs/internals/jobs.md'))?.[1] ?? '';
+const TABLE = /^\| The function \|.*\n.*\n((?:\|.*\n)+)/m.exec(pageText('client/src/jobs/README.md'))?.[1] ?? '';
 const ROWS = TABLE.trim()
   .split('\n')
   .map((line) => line.slice(2, -2).split(' | ') as unknown as Row);

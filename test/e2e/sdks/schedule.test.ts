@@ -1,4 +1,4 @@
-// Runs the rules of `schedule` in docs/internals/jobs.md. Each job has its own client inside its language's worker.
+// Runs the rules of `schedule` in client/src/jobs/README.md. Each job has its own client inside its language's worker.
 import { appendFileSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';

@@ -1,4 +1,4 @@
-// The messages between the conformance suite and its workers. docs/internals/conformance.md describes them.
+// The messages between the conformance suite and its workers. test/e2e/sdks/README.md describes them.
 
 /** What a worker does. Times are in seconds. */
 export interface Job {

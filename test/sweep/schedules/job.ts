@@ -40,7 +40,7 @@ export type JobTrait = 'retry' | 'timely' | 'short';
 interface Start {
   readonly who: string;
   readonly atMs: number;
-  /** Follows the table of outcomes in docs/internals/jobs.md. */
+  /** Follows the table of outcomes in client/src/jobs/README.md. */
   state: 'running' | 'interrupted' | 'finished';
 }
 

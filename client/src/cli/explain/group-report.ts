@@ -1,7 +1,7 @@
 /**
  * Works out, for `holdfast explain`, the state of a group of `runPartitions` workers from its leases. Each worker holds
  * a membership lock whose value is a digest (hash) of its list of partitions, and one lock for each partition that it
- * owns, whose value is the worker's id. docs/internals/jobs.md has the rules.
+ * owns, whose value is the worker's id. client/src/jobs/README.md has the rules.
  */
 import { digestOf, GroupNames, precedence, shareOf } from '../../jobs/partition-group.js';
 import type { ListedLease } from '../calls/lease-listing.js';

@@ -61,7 +61,7 @@ class Entry {
  * it, a rush fills the store's queues with requests whose clients give up before the answer.
  *
  * An entry is only a frame, with no request or resource yet, so that one that expires costs little. The oldest entry
- * starts first, except that late ones give way to all others. See docs/internals/overload.md.
+ * starts first, except that late ones give way to all others. See ../README.md.
  */
 export class Backlog implements ReportedQueue {
   readonly #timely = new LinkedList<Entry>();

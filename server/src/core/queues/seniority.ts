@@ -1,7 +1,7 @@
 import { SLACK_MS, TIE_MS } from '../time/timing.js';
 
 /**
- * By how much a waiter must be older than a request to go before it. docs/internals/scheduling.md shows each margin in
+ * By how much a waiter must be older than a request to go before it. ../acquire/README.md shows each margin in
  * an example.
  */
 export const MARGIN_MS = {

@@ -7,7 +7,7 @@ const STORE_FAST = jsonTopic('store-fast', isBoolean);
 /** A server counts as slow for this long after the answer to a slow call. */
 const SLOW_FOR_MS = 5_000;
 
-/** Tells a store that is slow for all servers from one that is slow only here; see docs/internals/overload.md. */
+/** Tells a store that is slow for all servers from one that is slow only here; see ../README.md. */
 export class StoreSpeed {
   #reportedAtMs = Number.NEGATIVE_INFINITY;
 

@@ -13,7 +13,7 @@ import type { Row, SqlCall } from './sql-call.js';
 const RETRYABLE = /^(40001|40P01|55P03)$/;
 const MAX_TRIES = 5;
 
-/** The queues of calls, in three priority classes; see docs/internals/overload.md. Queues of one class take turns. */
+/** The queues of calls, in three priority classes; see server/src/core/README.md. Queues of one class take turns. */
 export interface CallSources {
   /** Highest priority: calls that keep or finish existing work, such as extensions and releases. */
   readonly keep: readonly CallSource[];

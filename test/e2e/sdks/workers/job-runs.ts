@@ -1,4 +1,4 @@
-// The steps `run`, `schedule`, `act` and `end` for TypeScript and NestJS. docs/internals/conformance.md describes them.
+// The steps `run`, `schedule`, `act` and `end` for TypeScript and NestJS. test/e2e/sdks/README.md describes them.
 import 'reflect-metadata';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Client, connect, type JobOptions, type Lease, type ScheduleOptions } from '@holdfast/client';

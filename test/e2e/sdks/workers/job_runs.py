@@ -1,4 +1,4 @@
-"""The steps `run`, `schedule`, `act` and `end` for Python. docs/internals/conformance.md describes them."""
+"""The steps `run`, `schedule`, `act` and `end` for Python. test/e2e/sdks/README.md describes them."""
 
 import asyncio
 import contextlib

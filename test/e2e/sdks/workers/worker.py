@@ -1,4 +1,4 @@
-"""The worker of the conformance suite for the Python SDK. docs/internals/conformance.md describes its protocol."""
+"""The worker of the conformance suite for the Python SDK. test/e2e/sdks/README.md describes its protocol."""
 
 import asyncio
 import contextlib

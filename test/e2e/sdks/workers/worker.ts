@@ -1,4 +1,4 @@
-// The worker of the conformance suite for the TypeScript client. docs/internals/conformance.md describes its protocol.
+// The worker of the conformance suite for the TypeScript client. test/e2e/sdks/README.md describes its protocol.
 import { AsyncResource } from 'node:async_hooks';
 import { once } from 'node:events';
 import { appendFileSync, readFileSync } from 'node:fs';

@@ -10,7 +10,7 @@ function trust(id: string, title: string, file: string, edit: readonly [string, 
   return { id: `trust-${id}`, title, edits: [{ file: `server/src/core/${file}.ts`, original, replacement }], test };
 }
 
-/** Mutants of what the core believes of a client; see docs/internals/trust.md. Those for the stores are with theirs. */
+/** Mutants of the checks in server/src/core/sessions/README.md. Those for the stores are with theirs. */
 export const TRUST_MUTANTS: readonly Mutant[] = [
   trust(
     'keep-held',

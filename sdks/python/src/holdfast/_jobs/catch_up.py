@@ -1,4 +1,4 @@
-"""Runs a tick of a job that catches up. docs/internals/jobs.md has the rules, which all SDKs follow.
+"""Runs a tick of a job that catches up. client/src/jobs/README.md has the rules, which all SDKs follow.
 
 A tick is owed until it has a finished record, its window has passed or a newer tick is due. Until then a call waits for
 the run lock, so that it can step in for a replica that fails.

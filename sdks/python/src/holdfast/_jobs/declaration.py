@@ -1,4 +1,4 @@
-"""Tells the servers a job's schedule, so that they notice if the job stops. docs/internals/jobs.md has the rules."""
+"""Tells the servers a job's schedule, so that they notice if the job stops. client/src/jobs/README.md has the rules."""
 
 import contextlib
 import random

@@ -1,4 +1,4 @@
-"""Shares partitions among the workers of a group. docs/internals/jobs.md has the rules, which all SDKs follow.
+"""Shares partitions among the workers of a group. client/src/jobs/README.md has the rules, which all SDKs follow.
 
 A partition is a named part of a job, and its owner is the worker that holds its lock. Each worker also holds a
 membership lock, whose value is a digest of its list of partitions. Workers watch both kinds of lock, and each computes

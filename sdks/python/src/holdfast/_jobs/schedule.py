@@ -1,4 +1,4 @@
-"""Claims one tick of a scheduled job. docs/internals/jobs.md has the rules, which all SDKs follow.
+"""Claims one tick of a scheduled job. client/src/jobs/README.md has the rules, which all SDKs follow.
 
 A tick is one scheduled time of a job. The tick lock, named after that time, picks the one replica that runs it. The run
 lock, named after the job, keeps runs from overlapping. Terms are the run lock's TTL and maximum hold.

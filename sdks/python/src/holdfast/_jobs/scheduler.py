@@ -1,4 +1,4 @@
-"""Implements the clients' `schedule`, which handles each tick of a job. docs/internals/jobs.md has the rules."""
+"""Implements the clients' `schedule`, which handles each tick of a job. client/src/jobs/README.md has the rules."""
 
 import contextlib
 import inspect

@@ -1,4 +1,4 @@
-"""Warns of the ticks that the loop of a schedule has not handled. docs/internals/jobs.md has the rules."""
+"""Warns of the ticks that the loop of a schedule has not handled. client/src/jobs/README.md has the rules."""
 
 import contextlib
 

@@ -57,7 +57,7 @@ interface Written {
  * One attempt to copy all locks to a quarantined Redis node. The attempt may stop between any two writes, because each
  * replaces whole locks. The node may also get its vote there, from the timer or another complete copy. It then needs
  * none of the missing writes, and its new record makes it refuse them. The comments in `run` quote the claims of the
- * safety argument in docs/internals/redlock-copy.md.
+ * safety argument in README.md.
  */
 export class NodeCopy {
   readonly #known = new Set<string>();

@@ -47,7 +47,7 @@ import java.util.concurrent.TimeUnit;
 import java.util.stream.IntStream;
 import sun.misc.Signal;
 
-/** The worker of the conformance suite for the Java SDK. docs/internals/conformance.md describes its protocol. */
+/** The worker of the conformance suite for the Java SDK. test/e2e/sdks/README.md describes its protocol. */
 public final class Worker {
     record Job(
             String command,

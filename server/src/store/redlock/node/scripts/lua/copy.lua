@@ -1,5 +1,5 @@
 -- One step of copying the locks to a quarantined node. copy-steps.ts describes the input and the result, both JSON.
--- docs/internals/redlock-copy.md has the safety argument, whose claims the comments below quote.
+-- coordinator/copy/README.md has the safety argument, whose claims the comments below quote.
 --
 -- Inherited names:
 --   script-texts.ts  every *_KEY, TAG_END, LOCK_PATTERN, WINDOW_US, BALLOT_PX

@@ -10,7 +10,7 @@ import java.util.Map;
 import java.util.concurrent.ThreadLocalRandom;
 import java.util.concurrent.atomic.AtomicBoolean;
 
-/** What the scheduled jobs of one client share. They follow docs/internals/jobs.md, as the other clients do. */
+/** What the scheduled jobs of one client share. They follow client/src/jobs/README.md, as the other clients do. */
 final class Jobs {
     /** Beyond this many names or rules, the client forgets those that it does not use. */
     private static final int MAX_REMEMBERED = 10_000;
