@@ -1,16 +1,13 @@
-import { execFileSync, spawnSync } from 'node:child_process';
-import { commitText, setupText, VERSION } from '../support/machine.js';
-import { providePostgres } from '../support/postgres/provide-postgres.js';
-import { provideRedis } from '../support/provide-redis.js';
-import { GO_BUILD, JAVA_BUILD, providePython } from './project-files.js';
+import { spawnSync } from 'node:child_process';
+import { commitText, VERSION } from '../support/machine.js';
+import { GO_BUILD, JAVA_BUILD } from './project-files.js';
 import { publish } from './report/publish.js';
+import { ALL_PROGRAMS, describeSetup } from './report/setup.js';
 import { figuresTable } from './report/tables.js';
 import { ALL_ROWS } from './rows/all-rows.js';
 import { readSettings } from './settings.js';
 import { noteStolen } from './stolen-time.js';
 import { cleanUpOnExit } from './systems/children.js';
-import { etcdVersion } from './systems/etcd.js';
-import { NODE_FLAG } from './systems/holdfast.js';
 
 cleanUpOnExit();
 try {
@@ -31,7 +28,11 @@ async function bench(): Promise<void> {
     const names = ALL_ROWS.map(({ name }) => name).join(', ');
     throw new Error(`nothing to measure: BENCH_ROWS and BENCH_SYSTEMS match no system in the rows ${names}`);
   }
-  const setup = `${setupText()} (servers with \`${NODE_FLAG}\`), ${providePeers()}`;
+  for (const build of [GO_BUILD, JAVA_BUILD]) {
+    if (spawnSync(build, { stdio: 'inherit' }).status !== 0) throw new Error(`${build} failed`);
+  }
+  const setup = describeSetup(ALL_PROGRAMS);
+  process.stdout.write(`${setup}\n`);
   const failed: string[] = [];
   for (const { row, contestants } of chosen) {
     process.stdout.write(`\n${row.name}, from second ${Math.round(process.uptime())}\n`);
@@ -46,19 +47,6 @@ async function bench(): Promise<void> {
     }
   }
   if (failed.length > 0) throw new Error(`rows failed; repeat them with BENCH_ROWS='${failed.join('|')}'`);
-}
-
-/** Installs the other systems where necessary, and returns their versions. */
-function providePeers(): string {
-  for (const build of [GO_BUILD, JAVA_BUILD]) {
-    if (spawnSync(build, { stdio: 'inherit' }).status !== 0) throw new Error(`${build} failed`);
-  }
-  const stores = Object.entries({ Redis: provideRedis(), PostgreSQL: providePostgres() }).map(([name, presence]) => {
-    if (presence.kind === 'missing') throw new Error(presence.why);
-    return `${name} ${presence.version}`;
-  });
-  const python = execFileSync(providePython(), ['--version'], { encoding: 'utf8' }).trim();
-  return [python, `etcd ${etcdVersion()}`, ...stores].join(', ');
 }
 
 function printError(where: string, error: unknown): void {

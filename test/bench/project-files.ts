@@ -10,10 +10,12 @@ export const CLI_MAIN = join(ROOT, 'client/dist/cli/main.js');
 export const GENERATOR_MAIN = join(ROOT, 'test/dist/bench/generator/main.js');
 export const RESULTS_FILE = join(ROOT, 'test/bench/results/latest.json');
 export const OUTAGES_FILE = join(ROOT, 'test/bench/results/outages.json');
-export const DOCUMENT = join(ROOT, 'test/bench/README.md');
-export const CAPACITY = join(ROOT, 'test/bench/capacity/README.md');
+export const CAPACITY_FILE = join(ROOT, 'test/bench/results/capacity.json');
+export const BENCH_PAGE = join(ROOT, 'test/bench/README.md');
+export const CAPACITY_PAGE = join(ROOT, 'test/bench/capacity/README.md');
 export const OUTAGES_PAGE = join(ROOT, 'test/bench/outages/README.md');
 export const CHART = join(ROOT, 'docs/reference/benchmarks.svg');
+export const NODE_MODULES = join(ROOT, 'node_modules');
 export const PYTHON_GENERATOR = join(ROOT, 'test/bench/python/generator.py');
 export const PYTHON_SDK = join(ROOT, 'sdks/python/src');
 export const PYTHON_PEERS = join(ROOT, '.tools/bench/python');
@@ -21,6 +23,8 @@ export const PYTHON_PEERS = join(ROOT, '.tools/bench/python');
 export const JAVA_BUILD = join(ROOT, 'test/bench/java/build');
 export const JAVA = join(ROOT, 'build/conda/java/bin/java');
 export const JAVA_DRIVERS = join(ROOT, '.tools/bench/java');
+/** Prints the folder of the Go that builds the programs. */
+export const GO_TOOLCHAIN = join(ROOT, 'scripts/tools/go-toolchain');
 /** Provides the three programs below. */
 export const GO_BUILD = join(ROOT, 'test/bench/go/build');
 export const GO_GENERATOR = join(ROOT, '.tools/bench/bin/generator');

@@ -2,10 +2,11 @@
 import { execFileSync } from 'node:child_process';
 import { readFile, writeFile } from 'node:fs/promises';
 import { loadavg } from 'node:os';
-import { setupText } from '../../support/machine.js';
-import { CAPACITY, GO_BUILD } from '../project-files.js';
-import { withSection, wrapped } from '../report/publish.js';
+import { commitText } from '../../support/machine.js';
+import { CAPACITY_FILE, CAPACITY_PAGE, GO_BUILD } from '../project-files.js';
+import { setupsText, withSection } from '../report/markdown.js';
 import { numberText } from '../report/results.js';
+import { describeSetup } from '../report/setup.js';
 import { markdownTable } from '../report/tables.js';
 import {
   type Contestant,
@@ -29,6 +30,15 @@ interface Table {
   readonly head: readonly string[];
   readonly contestants: readonly Contestant[];
   measure(testbed: Testbed, target: string): Promise<readonly string[]>;
+}
+
+/** How a table was measured. `results/capacity.json` has one for each table. */
+interface Origin {
+  readonly setup: string;
+  readonly date: string;
+  readonly commit?: string;
+  /** The highest load average. */
+  readonly load: number;
 }
 
 const USAGE_HEAD = ['Server MB', 'kB each', 'Server CPU', 'Store CPU', 'Lost'];
@@ -94,7 +104,7 @@ function usageCells({ emptyMegabytes, lost, megabytes, serverCpu, storeCpu }: Us
   return [numberText(count), numberText(megabytes), kilobytes.toFixed(1), ...cpu, numberText(lost)];
 }
 
-async function measureTable(name: string): Promise<void> {
+async function measureTable(name: string, setup: string): Promise<void> {
   const table = TABLES[name];
   if (table === undefined) throw new Error(`unknown table ${name}: choose from ${Object.keys(TABLES).join(', ')}`);
   const { systems, publishes } = readSettings(process.env);
@@ -111,12 +121,21 @@ async function measureTable(name: string): Promise<void> {
   }
   if (!publishes) return;
   const date = new Date().toISOString().slice(0, 10);
-  const setup = `Measured on ${date}: ${setupText()}, load average up to ${Math.ceil(Math.max(...loads))}.`;
-  const text = `${markdownTable(['', ...table.head], lines)}\n\n${wrapped(setup)}`;
-  await writeFile(CAPACITY, withSection(await readFile(CAPACITY, 'utf8'), name, text, 'make capacity'));
+  const origin = { setup, date, commit: commitText(), load: Math.ceil(Math.max(...loads)) };
+  await publish(name, markdownTable(['', ...table.head], lines), origin);
+}
+
+async function publish(name: string, table: string, origin: Origin): Promise<void> {
+  const origins: Record<string, Origin> = { ...JSON.parse(await readFile(CAPACITY_FILE, 'utf8')), [name]: origin };
+  await writeFile(CAPACITY_FILE, `${JSON.stringify(origins, undefined, 2)}\n`);
+  const setups = setupsText(Object.entries(origins).map(([each, { setup }]) => ({ name: each, setup })));
+  const page = withSection(await readFile(CAPACITY_PAGE, 'utf8'), name, table, 'make capacity');
+  await writeFile(CAPACITY_PAGE, withSection(page, 'setup', setups, 'make capacity'));
 }
 
 cleanUpOnExit();
+const setup = describeSetup(['Go', 'Redis', 'PostgreSQL']);
+process.stdout.write(`${setup}\n`);
 const names = process.argv.slice(2);
-for (const name of names.length > 0 ? names : Object.keys(TABLES)) await measureTable(name);
+for (const name of names.length > 0 ? names : Object.keys(TABLES)) await measureTable(name, setup);
 process.exit(0);

@@ -2,11 +2,12 @@
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { loadavg } from 'node:os';
 import { setTimeout as elapsed } from 'node:timers/promises';
-import { commitText, setupText } from '../../support/machine.js';
+import { commitText } from '../../support/machine.js';
 import { PREVIOUS_RELEASE } from '../../support/releases.js';
 import { times } from '../generator/driver.js';
 import { OUTAGES_FILE, OUTAGES_PAGE } from '../project-files.js';
-import { withSection, wrapped } from '../report/publish.js';
+import { setupsText, withSection } from '../report/markdown.js';
+import { describeSetup } from '../report/setup.js';
 import { markdownTable } from '../report/tables.js';
 import { cleanUpOnExit } from '../systems/children.js';
 import { Testbed } from '../systems/testbed.js';
@@ -46,17 +47,21 @@ function publish(name: string, result: Result): void {
   writeFileSync(OUTAGES_FILE, `{\n${entries.join(',\n')}\n}\n`);
 
   const lines = ROWS.map((row) => [row, ...COLUMNS.map((column) => cellText(column, saved[`${row}, current`]))]);
-  const all = ROWS.flatMap((row) => saved[`${row}, current`] ?? []);
-  const origin = `The figures are for ${[...new Set(all.map(({ machine }) => machine.split(' on ')[0]))].join(' and ')}.`;
+  const origins = ROWS.flatMap((name) => {
+    const setup = saved[`${name}, current`]?.machine;
+    return setup === undefined ? [] : { name, setup };
+  });
   const table = markdownTable(['', ...COLUMNS.map(({ title }) => title)], lines);
   const page = readFileSync(OUTAGES_PAGE, 'utf8');
-  writeFileSync(OUTAGES_PAGE, withSection(page, 'outages', `${wrapped(origin)}\n\n${table}`, 'make bench-outages'));
+  writeFileSync(OUTAGES_PAGE, withSection(page, 'outages', `${setupsText(origins)}\n\n${table}`, 'make bench-outages'));
 }
 
 cleanUpOnExit();
 const queue = CELLS.filter((cell) => new RegExp(process.env['OUTAGES'] ?? '').test(nameOf(cell)));
 if (queue.length === 0) throw new Error(`nothing to measure: OUTAGES matches none of\n${CELLS.map(nameOf).join('\n')}`);
-const setup = { date: new Date().toISOString().slice(0, 10), commit: commitText(), machine: setupText() };
+const machine = describeSetup(['etcd', 'Redis', 'PostgreSQL']);
+process.stdout.write(`${machine}\n`);
+const setup = { date: new Date().toISOString().slice(0, 10), commit: commitText(), machine };
 await times(AT_A_TIME, async (lane) => {
   await elapsed(lane * STAGGER_MS);
   for (let cell = queue.shift(); cell !== undefined; cell = queue.shift()) {

@@ -162,7 +162,7 @@ export const ALL_ROWS: readonly Row[] = [
   loadRow({
     name: 'java',
     description:
-      '64 threads on Java 17 share one client, and each locks its own name. The embedded store, PostgreSQL and etcd ' +
+      '64 threads share one client, and each locks its own name. The embedded store, PostgreSQL and etcd ' +
       'flush each grant. Redis keeps it only in memory: on five nodes for Holdfast, and on one for Redisson.',
     warmUpOperations: BATCHED_WARM_UP,
     warmsUntilSteady: true,

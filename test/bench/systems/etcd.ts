@@ -1,14 +1,9 @@
-import { execFileSync } from 'node:child_process';
 import { freePort } from '../../support/free-port.js';
 import { times } from '../generator/driver.js';
 import { DEBIAN_ETCD } from '../project-files.js';
 import type { System } from './testbed.js';
 
-const ETCD = process.env['BENCH_ETCD'] ?? DEBIAN_ETCD;
-
-export function etcdVersion(): string {
-  return /etcd Version: (\S+)/.exec(execFileSync(ETCD, ['--version'], { encoding: 'utf8' }))?.[1] ?? 'unknown';
-}
+export const ETCD = process.env['BENCH_ETCD'] ?? DEBIAN_ETCD;
 
 /** A cluster with defaults, which flushes every write before it responds. The target lists the members' addresses. */
 export function etcd(size: number, api: 'grpc' | 'http' = 'grpc'): System {

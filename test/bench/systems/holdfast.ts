@@ -8,7 +8,7 @@ import { DURABLE, postgres, postgresWithStandby, redisNodes } from './stores.js'
 import type { System, Testbed } from './testbed.js';
 
 /** As in the image. */
-export const NODE_FLAG = '--no-memory-reducer';
+const NODE_FLAG = '--no-memory-reducer';
 /** With these flags, a system's target has the URLs of the HTTP API instead of the gRPC addresses. */
 export const BY_HTTP = ['--http-listen', '127.0.0.1:0'] as const;
 
