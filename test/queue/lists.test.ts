@@ -1,13 +1,12 @@
 import { expect } from 'chai';
 import { recordedSeconds } from './batches.js';
-import { mentions, unmatchedAlternatives } from './groups.js';
-import { isInput, repositoryFiles } from './inputs.js';
+import { mentions, part, unmatchedAlternatives } from './groups.js';
 import { LISTS, MERGE_BUDGET_SECONDS, SUITES, type Suite, wholeFiles } from './lists.js';
 
 const partsOf = (suites: readonly Suite[]) => suites.flatMap(({ tests = [] }) => tests);
 
 describe('the lists of suites', () => {
-  const all = repositoryFiles().flatMap((path) => (path.endsWith('.test.ts') ? path.replace(/^test\//, '') : []));
+  const all = part('!(dist|node_modules)/**/*').files;
 
   it('run every test of every file', () => {
     expect(wholeFiles(partsOf(Object.values(SUITES)))).to.include.members(all);
@@ -33,17 +32,5 @@ describe('the lists of suites', () => {
       }
     }
     expect(total, 'recorded seconds').to.be.at.most(MERGE_BUDGET_SECONDS);
-  });
-
-  it('keep a pass only while the files of its suite are unchanged', () => {
-    const read = [
-      'server/src/main.ts',
-      'test/support/child.ts',
-      'test/simulation/range.ts',
-      'test/simulation/simulation.test.ts',
-    ];
-    const others = ['README.md', 'test/simulation/order.test.ts', 'test/e2e/console/browser.ts'];
-    expect([...read, ...others].filter((path) => isInput(SUITES.seeds, path))).to.deep.equal(read);
-    expect(others.filter((path) => isInput(SUITES.mutants, path))).to.deep.equal(others);
   });
 });

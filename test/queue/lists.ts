@@ -8,11 +8,14 @@ export interface Suite {
   readonly command: string;
   /** The test files that the command runs. */
   readonly tests?: readonly Part[];
+  /** Other code in `test` that the command runs. */
+  readonly programs?: readonly string[];
   /**
-   * The pages and folders of `test` that the suite reads, as prefixes of paths. The product, the shared test code and
-   * the folders of its own tests always count. Default: every file of the repository.
+   * The folders, and patterns of pages, that the suite reads although its code does not quote their paths. `Inputs` has
+   * the rules. Default: every file of the repository.
    */
   readonly reads?: readonly string[];
+  readonly readsProduct?: false;
   /** The result depends on what a registry has today, so a pass counts only for that day. */
   readonly readsRegistry?: true;
 }
@@ -20,8 +23,16 @@ export interface Suite {
 /** The limit on the recorded durations of the merge list. Two cores clear about 135 recorded seconds a minute. */
 export const MERGE_BUDGET_SECONDS = 3_000;
 
-const MANUAL = ['docs/', 'README.md', 'CHANGELOG.md'];
-const FAULTS = ['test/robustness/'];
+/** Scripts build the workers, the Python wheel with its README, and the jars. */
+const SDKS = ['sdks', 'test/e2e/sdks', 'sdks/python/README.md'];
+/** The commands in pages use these. */
+const EXAMPLES = ['examples', 'ops'];
+/** What scripts put into packages. */
+const PACKAGES = [...SDKS, ...EXAMPLES, '{client,proto,server,testing,sdks/*}/README.md', 'CHANGELOG.md'];
+/** The files in which a mutant may name a test. */
+const MUTANTS_TESTS =
+  '{{unit/!(architecture),stores,simulation,sweep,robustness}/**,e2e/!(sdks|manual|examples|console)}/*';
+const SOAK = 'robustness/faults/soak/main.ts';
 const { stores, simulation, sweep, e2e, sdks, robustness, packaging, sentinel } = GROUPS;
 
 const INTEGRATION: readonly Part[] = [
@@ -66,26 +77,26 @@ export function wholeFiles(parts: readonly Part[]): readonly string[] {
   return parts.flatMap(({ files, titles, env }) => (titles || env ? [] : files));
 }
 
-/** Runs what the merge list omits or runs with fixed seeds, on the Node.js of the image and with new seeds. */
-function remainder(...parts: readonly Part[]): Suite {
+/** Runs what the integration suite omits or runs with fixed seeds, with new seeds. */
+function remainder(reads: readonly string[], ...parts: readonly Part[]): Suite {
   const merged = wholeFiles(INTEGRATION);
   const tests = filterFiles(parts, (file) => !merged.includes(file) || mentions(file, /_SEED\b|fast-check/));
-  return { command: 'use node; use_new_seeds; queue', tests, reads: MANUAL };
+  return { command: 'use_new_seeds; queue', tests, reads };
 }
 
 /** Runs the files in which `ALL_RELEASES` adds tests. */
-function withAllReleases(...parts: readonly Part[]): Suite {
+function withAllReleases(reads: readonly string[], ...parts: readonly Part[]): Suite {
   const tests = filterFiles(parts, (file) => mentions(file, /\b(RELEASES|SDKS_AND_RELEASED|itWith|describeWith)\b/));
-  return { command: 'ALL_RELEASES=1 queue', tests, reads: MANUAL };
+  return { command: 'ALL_RELEASES=1 queue', tests, reads };
 }
 
 function install(pattern: string): Suite {
   const files = `packaging/install/${pattern}`;
-  return { command: `make test-install TESTS='${files}.test.ts'`, tests: [part(files)], reads: MANUAL };
+  return { command: `make test-install TESTS='${files}.test.ts'`, tests: [part(files)], reads: PACKAGES };
 }
 
 function otherRedis(name: string): Suite {
-  return { command: `use ${name}; queue; make soak STORE=sentinel`, tests: sentinel, reads: MANUAL };
+  return { command: `use ${name}; queue; make soak STORE=sentinel`, tests: sentinel, programs: [SOAK], reads: SDKS };
 }
 
 /** Runs Java's scenarios for jobs on another store than their usual one. */
@@ -98,7 +109,11 @@ function javaJobsOn(store: 'postgres' | 'redis'): readonly Part[] {
 }
 
 function longSoak(store: string, minutes: number): Suite {
-  return { command: `make soak STORE=${store} MINUTES=${minutes}`, reads: [...FAULTS, 'test/e2e/sdks/'] };
+  return { command: `make soak STORE=${store} MINUTES=${minutes}`, programs: [SOAK], reads: SDKS };
+}
+
+function faults(settings: string): Suite {
+  return { command: `make faults ${settings}`, programs: ['robustness/faults/scenarios/main.ts'], reads: [] };
 }
 
 const longSweep = (pattern: string): Suite => ({ command: 'SWEEP=long queue', tests: [part(pattern)], reads: [] });
@@ -107,26 +122,29 @@ export const LISTS: Readonly<Record<'merge' | 'nightly' | 'release', Readonly<Re
   merge: {
     lint: {
       command: 'make --keep-going --jobs --output-sync lint lint-python lint-go lint-java',
-      tests: [part('queue/lists')],
+      tests: [part('queue/*')],
     },
     test: { command: 'make test', tests: GROUPS.default },
-    integration: { command: 'queue', tests: INTEGRATION, reads: MANUAL },
+    integration: { command: 'queue', tests: INTEGRATION, reads: PACKAGES },
   },
   nightly: {
-    'image-node': { command: 'use node; use_new_seeds; make test' },
-    'other-e2e': remainder(...e2e, ...GROUPS.console, ...robustness),
-    'other-sdks': remainder(...sdks),
-    'java-jobs': { command: 'queue', tests: [...javaJobsOn('postgres'), ...javaJobsOn('redis')], reads: MANUAL },
-    random: remainder(...stores, ...simulation),
+    'other-e2e': remainder(EXAMPLES, ...e2e, ...GROUPS.console, ...robustness),
+    'other-sdks': remainder(PACKAGES, ...sdks),
+    'java-jobs': { command: 'queue', tests: [...javaJobsOn('postgres'), ...javaJobsOn('redis')], reads: SDKS },
+    random: remainder([], part('{stores/contract,unit/!(architecture)/**}/*'), ...stores, ...simulation),
     seeds: {
       command: `for first in 0 ${Object.values(SEED_RANGES).join(' ')}; do
         make sim SEEDS=2000 SEED_MINUTES=3 FIRST_SEED=$((first + today)); done`,
       tests: [part('simulation/simulation')],
       reads: [],
     },
-    fuzz: { command: 'make fuzz', reads: ['test/simulation/'] },
-    mutants: { command: 'make mutants' },
-    faults: { command: 'make faults CONTROLS=off', reads: FAULTS },
+    fuzz: { command: 'make fuzz', programs: ['simulation/fuzz/main.ts'], reads: [] },
+    mutants: {
+      command: 'make mutants',
+      programs: ['robustness/mutants/main.ts', ...part(MUTANTS_TESTS).files],
+      reads: [],
+    },
+    faults: faults('CONTROLS=off'),
     crashes: {
       command: 'CRASHES=500 queue',
       tests: [part('stores/postgres/postgres-operation', { titles: /F3: / })],
@@ -136,27 +154,29 @@ export const LISTS: Readonly<Record<'merge' | 'nightly' | 'release', Readonly<Re
       command: `make soak MINUTES=2
         for store in redlock-3 sentinel postgres advisory embedded; do make soak MINUTES=2 STORE=$store; done`,
       tests: [part('robustness/daily-life')],
-      reads: ['test/e2e/sdks/'],
+      programs: [SOAK],
+      reads: SDKS,
     },
-    overload: { command: 'make test-overload', tests: [part('robustness/overload/*')], reads: ['test/e2e/sdks/'] },
-    failover: { command: 'make test-failover', tests: [part('robustness/failover/*')], reads: MANUAL },
+    overload: { command: 'make test-overload', tests: [part('robustness/overload/*')], reads: SDKS },
+    failover: { command: 'make test-failover', tests: [part('robustness/failover/*')], reads: [] },
     'sentinel-failover': { command: 'queue', tests: [part('robustness/sentinel/*')], reads: [] },
     incidents: {
       command: 'INCIDENTS=all queue',
       tests: [part('robustness/incidents'), part('robustness/incidents/quiet-week', { needs: 'sdks' })],
-      reads: [...MANUAL, 'test/e2e/sdks/'],
+      reads: [...SDKS, ...EXAMPLES],
     },
     audit: {
       command: 'npm audit --omit dev --workspace={proto,client,server,testing,console}',
       reads: [],
+      readsProduct: false,
       readsRegistry: true,
     },
   },
   release: {
     'install-servers': install('@(chart*|envoy|executable|image|getting-started)'),
     'install-libraries': install('!(chart*|envoy|executable|image|getting-started)'),
-    upgrades: withAllReleases(...stores, ...e2e),
-    'sdk-upgrades': withAllReleases(...sdks),
+    upgrades: withAllReleases(EXAMPLES, ...stores, ...e2e),
+    'sdk-upgrades': withAllReleases(PACKAGES, ...sdks),
     'previous-server': {
       command: 'SDKS=go,go-grpc,java SERVER_PROGRAM=$PWD/build/releases/$previous/server/dist/main.js queue',
       tests: [
@@ -165,14 +185,14 @@ export const LISTS: Readonly<Record<'merge' | 'nightly' | 'release', Readonly<Re
         ),
         ...javaJobsOn('redis'),
       ],
-      reads: MANUAL,
+      reads: SDKS,
     },
-    'controls-1': { command: 'make faults ROWS=A,B', reads: FAULTS },
-    'controls-2': { command: 'make faults ROWS=C,D', reads: FAULTS },
-    'controls-3': { command: 'make faults ROWS=$(echo {E..Z} | tr " " ,)', reads: FAULTS },
+    'controls-1': faults('ROWS=A,B'),
+    'controls-2': faults('ROWS=C,D'),
+    'controls-3': faults('ROWS=$(echo {E..Z} | tr " " ,)'),
     'long-schedules': longSweep('sweep/schedules'),
     'long-sweep': longSweep('sweep/!(schedules)'),
-    fencing: { command: 'queue', tests: [part('e2e/examples/fencing/*')], reads: MANUAL },
+    fencing: { command: 'queue', tests: [part('e2e/examples/fencing/*')], reads: EXAMPLES },
     'redis-8': otherRedis('redis'),
     valkey: otherRedis('valkey'),
     'soak-redlock': longSoak('redlock', 40),
@@ -187,11 +207,15 @@ export const LISTS: Readonly<Record<'merge' | 'nightly' | 'release', Readonly<Re
         part('stores/{contract/postgres,postgres/postgres-{plans,intents}}'),
         part('e2e/sdks/transactional-once', { needs: 'sdks' }),
       ],
-      reads: MANUAL,
+      reads: SDKS,
     },
-    'newest-node': { command: 'use newest-node; queue', tests: [part('unit/wire/*')], reads: MANUAL },
-    'older-libraries': { command: 'scripts/checks/test-older-libraries', readsRegistry: true },
-    model: { command: 'make model', reads: ['test/simulation/model/'] },
+    'older-libraries': {
+      command: 'scripts/checks/test-older-libraries',
+      programs: part('e2e/{examples/{orms,examples},idempotency/http-*,features/schedulers}').files,
+      reads: EXAMPLES,
+      readsRegistry: true,
+    },
+    model: { command: 'make model', programs: ['simulation/model/main.ts'], reads: [], readsProduct: false },
   },
 };
 
