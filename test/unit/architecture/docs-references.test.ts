@@ -70,8 +70,8 @@ describe('references in the documents', () => {
   });
 
   it('quote only rates in the README that the benchmark has written', () => {
-    const tables = pageText('docs/internals/benchmark-results.md').split(/^### /m);
-    const rows = [...pageText('README.md').matchAll(/benchmark-results\.md#([\w-]+)\) \| (.*) \|$/gm)];
+    const tables = pageText('test/bench/README.md').split(/^### /m);
+    const rows = [...pageText('README.md').matchAll(/bench\/README\.md#([\w-]+)\) \| (.*) \|$/gm)];
     expect(rows).not.to.be.empty;
     for (const [, name, rates = ''] of rows) {
       const table = tables.find((text) => text.startsWith(`${name}\n`)) ?? '';

@@ -82,11 +82,13 @@ describe('documents', () => {
       (path) => /\.(ts|mjs|py|go|java|proto|sql|ya?ml|json)$/.test(path) && !path.endsWith('/documents.test.ts'),
     );
     const named = files.flatMap((file) =>
-      [...pageText(file).matchAll(/\b(docs\/[\w/-]+\.md)(?:#([\w-]+))?/g)].map(([, page = '', anchor]) => ({
-        file,
-        page,
-        anchor,
-      })),
+      [...pageText(file).matchAll(/\b((?:docs|client|server|test)\/[\w/-]+\.md)(?:#([\w-]+))?/g)].map(
+        ([, page = '', anchor]) => ({
+          file,
+          page,
+          anchor,
+        }),
+      ),
     );
     expect(named).not.to.be.empty;
     const missing = named.filter(
