@@ -42,8 +42,7 @@ export async function runPatched(
     const log = join(folder, 'patched');
     const report = join(folder, 'report.json');
     const located = edits.map((edit) => ({ ...edit, file: join(ROOT, edit.file) }));
-    const url = pathToFileURL(join(import.meta.dirname, 'patching-hooks.mjs')).href;
-    await writeFile(mutant, JSON.stringify({ url, edits: located, log }));
+    await writeFile(mutant, JSON.stringify({ edits: located, log }));
     const errors = await run(mutant, args(report), limitMs);
     const loaded = existsSync(log) ? await readFile(log, 'utf8') : '';
     return {

@@ -5,9 +5,8 @@ import { pathToFileURL } from 'node:url';
 import { ROOT } from '#support/project-root.js';
 import { findMutant } from '../../mutants/catalog/all.js';
 import type { Edit } from '../../mutants/mutant.js';
-import { patch } from '../../mutants/patching-hooks.mjs';
+import { patch } from '../../mutants/patch.mjs';
 
-const HOOKS = pathToFileURL(join(ROOT, 'test/robustness/mutants/patching-hooks.mjs')).href;
 const PATCHING = pathToFileURL(join(ROOT, 'test/robustness/mutants/patch-on-load.mjs')).href;
 const SERVER = join(ROOT, 'server/');
 
@@ -35,9 +34,10 @@ export class DisabledSafeguards {
       return;
     }
     const mutant = join(folder, 'mutant.json');
-    writeFileSync(mutant, JSON.stringify({ url: HOOKS, edits: this.#edits, log: this.#log }));
+    writeFileSync(mutant, JSON.stringify({ edits: this.#edits, log: this.#log }));
+    // Any argument makes the client run from source, and the variable loads the patches before tsx.
     const env = { HOLDFAST_MUTANT: mutant, NODE_OPTIONS: `--import=${PATCHING}` };
-    this.launch = { env, nodeArgs: ['--no-deprecation'] };
+    this.launch = { env, nodeArgs: ['--enable-source-maps'] };
   }
 
   /** Bundles the patched server once, because each start from source takes seconds. `undefined`: it has no patch. */

@@ -1,29 +1,10 @@
 import { appendFileSync, readFileSync } from 'node:fs';
-import { fileURLToPath } from 'node:url';
 
-/** @type {readonly { file: string, original: string, replacement: string, everywhere?: boolean }[]} */
-let edits = [];
-let log = '';
-
-/** @param {{ edits: { file: string, original: string, replacement: string }[], log: string }} data */
-export function initialize(data) {
-  edits = data.edits;
-  log = data.log;
-}
-
-/** @type {import('node:module').LoadHook} */
-export async function load(url, context, nextLoad) {
-  const loaded = await nextLoad(url, context);
-  if (!url.startsWith('file:')) return loaded;
-  const path = fileURLToPath(new URL(url));
-  if (!edits.some(({ file }) => moduleOf(file) === path)) return loaded;
-  const text = Buffer.from(/** @type {Uint8Array} */ (loaded.source ?? '')).toString();
-  return { ...loaded, source: patch(path, text, edits, log) };
-}
+/** @typedef {import('./mutant.js').Edit} Edit */
 
 /**
  * Applies the edits that concern the module at `path`, and appends their files to `logFile`.
- * @type {(path: string, source: string, all: typeof edits, logFile: string) => string}
+ * @type {(path: string, source: string, all: readonly Edit[], logFile: string) => string}
  */
 export function patch(path, source, all, logFile) {
   let text = source;
@@ -37,11 +18,11 @@ export function patch(path, source, all, logFile) {
 }
 
 /** Lua files are loaded as verbatim copies inside one generated module. @type {(file: string) => string} */
-function moduleOf(file) {
+export function moduleOf(file) {
   return file.replace(/\/lua\/[\w/-]+\.lua$/, '/gen/lua-sources.ts');
 }
 
-/** @type {(text: string, edit: (typeof edits)[number]) => string} */
+/** @type {(text: string, edit: Edit) => string} */
 function applyEdit(text, { file, original, replacement, everywhere = false }) {
   const parts = text.split(original);
   const found = parts.length - 1;
