@@ -4,6 +4,7 @@ import { CLIENT_MUTANTS } from './client.js';
 import { CORE_MUTANTS } from './core.js';
 import { DATABASE_FAULT_MUTANTS } from './database-faults.js';
 import { EMBEDDED_MUTANTS } from './embedded.js';
+import { FAILING_NODES_MUTANTS } from './failing-nodes.js';
 import { GROUP_MUTANTS } from './group.js';
 import { HTTP_MUTANTS } from './http.js';
 import { IDEMPOTENT_ROUTES_MUTANTS } from './idempotent-routes.js';
@@ -32,6 +33,7 @@ export const MUTANTS: readonly Mutant[] = withSweepMutants([
   ...EMBEDDED_MUTANTS,
   ...REDLOCK_MUTANTS,
   ...REDIS_SCRIPTS_MUTANTS,
+  ...FAILING_NODES_MUTANTS,
   ...GROUP_MUTANTS,
   ...NODE_COPY_MUTANTS,
   ...POSTGRES_MUTANTS,

@@ -16,6 +16,30 @@ export const CLIENT_MUTANTS: readonly Mutant[] = [
     test: 'counts an extension from the heartbeat it is anchored at',
   },
   {
+    id: 'client-own-clock',
+    title: 'a lease ends by the client’s own clock, without a message or a timer',
+    edits: [
+      {
+        file: 'client/src/session/leases.ts',
+        original: "    this.#lose(lease, 'deadline');\n    return 0;",
+        replacement: '    return lease.ttlMs / 2;',
+      },
+    ],
+    test: 'ends after a stall even before a timer fires',
+  },
+  {
+    id: 'client-abort-margin',
+    title: 'a lease ends for its holder before its deadline',
+    edits: [
+      {
+        file: 'client/src/timeline.ts',
+        original: 'return Math.min(optionMs ?? Math.min(ttlMs * MARGIN_SHARE, MAX_MARGIN_MS), ttlMs / 2);',
+        replacement: 'return Math.min(optionMs ?? Math.min(ttlMs * MARGIN_SHARE, MAX_MARGIN_MS), 0);',
+      },
+    ],
+    test: 'ends for the holder at the abort margin, with the release after the deadline',
+  },
+  {
     id: 'client-goaway',
     title: 'a client reconnects on GOAWAY, before the connection closes',
     edits: [
