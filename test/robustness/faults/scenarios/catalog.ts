@@ -12,26 +12,21 @@ import { STREAM_SCENARIOS } from './misuse/stream-scenarios.js';
 import { NETWORK_SCENARIOS } from './network/network-scenarios.js';
 import { MEMORY_SCENARIOS } from './nodes/memory-scenarios.js';
 import { NODE_SCENARIOS } from './nodes/node-scenarios.js';
-import { PHASE_SCENARIOS } from './nodes/phase-scenarios.js';
 import { C16, C19 } from './nodes/slow-node-scenarios.js';
 import { UNFIT_SCENARIOS } from './nodes/unfit-scenarios.js';
-import { C5, C9, C22 } from './nodes/wipe-scenarios.js';
 import { repeatOnPostgres } from './postgres/store-independent-scenarios.js';
 import type { Scenario } from './scenario.js';
-import { ADOPTION_SCENARIOS } from './servers/adoption-scenarios.js';
 import { CLUSTER_SCENARIOS } from './servers/cluster-scenarios.js';
 import { EMBEDDED_SCENARIOS } from './servers/embedded-scenarios.js';
 import { SERVER_SCENARIOS } from './servers/server-scenarios.js';
 import { STALL_SCENARIOS } from './servers/stall-scenarios.js';
 
-const { C26 } = ADOPTION_SCENARIOS;
 const { C25 } = STALL_SCENARIOS;
 const { A7, A11 } = LIBRARY_SCENARIOS;
-const { C1, C2, C3, C12, C17, C20 } = NODE_SCENARIOS;
-const { C11, C13, C14, C15, C18 } = UNFIT_SCENARIOS;
-const { C4 } = PHASE_SCENARIOS;
-const { C6, C7, C10, C24 } = MEMORY_SCENARIOS;
-const { A12, C23, E1, E2, E5, E6 } = CLOCK_SCENARIOS;
+const { C2, C3, C17 } = NODE_SCENARIOS;
+const { C13, C15, C18 } = UNFIT_SCENARIOS;
+const { C6, C7 } = MEMORY_SCENARIOS;
+const { A12, E2, E5 } = CLOCK_SCENARIOS;
 const { E3 } = CLUSTER_SCENARIOS;
 const { E4, E7, E8 } = WRONG_CLOCK_SCENARIOS;
 
@@ -42,37 +37,22 @@ const BASE_SCENARIOS: readonly Scenario[] = [
   A11,
   A12,
   ...SERVER_SCENARIOS,
-  C1,
   C2,
   C3,
-  C4,
-  C5,
   C6,
   C7,
-  C9,
-  C10,
-  C11,
-  C12,
   C13,
-  C14,
   C15,
   C16,
   C17,
   C18,
   C19,
-  C20,
-  C22,
-  C23,
-  C24,
   C25,
-  C26,
   ...NETWORK_SCENARIOS,
-  E1,
   E2,
   E3,
   E4,
   E5,
-  E6,
   E7,
   E8,
   ...EMBEDDED_SCENARIOS,

@@ -5,13 +5,7 @@ import { type Control, OVERLAPPING_HOLDERS, STALE_WRITE } from '../harness/stage
 /** The client trusts the server's last message and ignores its own clock. */
 export const NO_OWN_CLOCK: Control = {
   without: "the client's own clock check",
-  edits: [
-    {
-      file: 'client/src/session/leases.ts',
-      original: "    this.#lose(lease, 'deadline');\n    return 0;",
-      replacement: '    return lease.ttlMs / 2;',
-    },
-  ],
+  edits: guard('client-own-clock'),
   breaks: OVERLAPPING_HOLDERS,
   unfenced: true,
 };
@@ -34,13 +28,7 @@ export const NO_DELETION: Control = {
 /** The quorum is two of five, so two quorums need not intersect. */
 export const NO_MAJORITY: Control = {
   without: 'the majority rule (two of five suffice)',
-  edits: [
-    {
-      file: 'server/src/store/redlock/coordinator/quorum.ts',
-      original: 'return Math.floor(n / 2) + 1;',
-      replacement: 'return Math.floor(n / 2);',
-    },
-  ],
+  edits: guard('majority'),
   breaks: OVERLAPPING_HOLDERS,
 };
 
@@ -70,11 +58,7 @@ export const NO_QUARANTINE: Control = {
   edits: [
     ...guard('quarantine-wait'),
     // Also disable the cluster-wide wait after a majority loses its data.
-    {
-      file: 'server/src/store/redlock/coordinator/members/bootstrap.ts',
-      original: 'quarantineMs({ ...settings, windowMs }, greatestTtlMs)',
-      replacement: '0',
-    },
+    ...guard('bootstrap-wait'),
     // And the wait of a server that has missed that bootstrap.
     {
       file: 'server/src/store/redlock/coordinator/members/record-sync.ts',
@@ -84,25 +68,3 @@ export const NO_QUARANTINE: Control = {
   ],
   breaks: OVERLAPPING_HOLDERS,
 };
-
-/** The server does not restore leases that nodes have lost. */
-export const NO_REPAIR: Control = {
-  without: 'restoring a lease on nodes that lost it',
-  edits: [
-    {
-      file: 'server/src/store/redlock/coordinator/calls/extend-call.ts',
-      original: '    if (this.params.lease.over) return;',
-      replacement: '    if (this.params.ttlMs > 0) return;',
-    },
-  ],
-  breaks: OVERLAPPING_HOLDERS,
-};
-
-/** The client uses a lease up to its deadline, with no safety margin. */
-export const NO_SAFETY_MARGIN: Control['edits'] = [
-  {
-    file: 'client/src/timeline.ts',
-    original: 'return Math.min(optionMs ?? Math.min(ttlMs * MARGIN_SHARE, MAX_MARGIN_MS), ttlMs / 2);',
-    replacement: 'return Math.min(optionMs ?? Math.min(ttlMs * MARGIN_SHARE, MAX_MARGIN_MS), 0);',
-  },
-];

@@ -6,11 +6,10 @@
 
 import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { nowUs } from '#support/history/events.js';
-import type { Treatment } from '#support/tcp-proxy.js';
 import { WallClock } from '#support/wall-clock.js';
-import type { Granted, Participant, Wrote } from '../harness/participant.js';
+import type { Wrote } from '../harness/participant.js';
 import type { Plan } from '../harness/plan.js';
-import { MAX_TTL_MS, type ProxiedDeployment, STEP_TIMEOUT_MS, TTL_MS } from '../harness/proxied-deployment.js';
+import { type ProxiedDeployment, STEP_TIMEOUT_MS, TTL_MS } from '../harness/proxied-deployment.js';
 import type { Stage } from '../harness/stage.js';
 
 /** The default deployment. */
@@ -88,34 +87,6 @@ export async function stopWorkloads(stage: Stage, deployment: ProxiedDeployment)
   return { shifts: worked.map(({ shifts }) => shifts.length), failures: failures.length };
 }
 
-const FAR: Treatment = { kind: 'delay', ms: 20 };
-
-/** Gives server 1 low latency to nodes 1 and 2, and server 2 to nodes 4 and 5, so that their requests race. */
-export function skewNodeLatencies(deployment: ProxiedDeployment): void {
-  for (const [server, nodes] of [
-    [1, [4, 5]],
-    [2, [1, 2]],
-  ] as const) {
-    for (const node of nodes) deployment.nodeProxy(server, node).treat('up', FAR);
-  }
-}
-
-/**
- * Requests one resource at both servers while they share only node 3, and checks that the second request is refused.
- * Under load, two requests split the nodes like this only by chance, so a wrong quorum could go unnoticed.
- */
-export async function contendWithSplitVotes(stage: Stage, deployment: ProxiedDeployment): Promise<void> {
-  const [holder, other] = [deployment.client(1), deployment.client(2)];
-  await Promise.all([holder.connect(deployment.server(1).address), other.connect(deployment.server(2).address)]);
-  deployment.cut(1, 4, 5);
-  deployment.cut(2, 1, 2);
-  await holder.acquire('split', MAX_TTL_MS, STEP_TIMEOUT_MS);
-  stage.check('I3', 'granted what is held', (await other.refusal('split', MAX_TTL_MS)) !== undefined);
-  await holder.release('split');
-  deployment.heal();
-  await deployment.allNodesVote();
-}
-
 /** Retries until the lease is granted. */
 export async function granted(
   deployment: ProxiedDeployment,
@@ -135,21 +106,6 @@ export async function granted(
 /** Whether every node stores the lease on `R` that has this token. */
 export async function isEverywhere(deployment: ProxiedDeployment, token: string): Promise<boolean> {
   return (await deployment.locks(R)).every((value) => value?.endsWith(`:${token}`) === true);
-}
-
-/** Acquires `R`, and resolves when every node stores it. A grant waits only for a quorum. */
-export async function acquireEverywhere(
-  deployment: ProxiedDeployment,
-  client: Participant,
-  ttlMs: number,
-): Promise<Granted> {
-  const grant = await client.acquire(R, ttlMs, STEP_TIMEOUT_MS);
-  await eventually(
-    PATIENCE_MS,
-    'the lease at every node',
-    async () => (await isEverywhere(deployment, grant.token)) || undefined,
-  );
-  return grant;
 }
 
 /** Reacquires a lease until it is on every node, which shows that no node is still skipped as unresponsive. */

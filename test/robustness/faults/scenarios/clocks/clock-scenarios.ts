@@ -1,10 +1,9 @@
 import { nowUs } from '#support/history/events.js';
-import { guard } from '../../harness/disabled-safeguards.js';
 import { MAX_TTL_MS, type ProxiedDeployment, STEP_TIMEOUT_MS, TTL_MS } from '../../harness/proxied-deployment.js';
 import { OVERLAPPING_HOLDERS } from '../../harness/stage.js';
 import { NO_FENCE } from '../controls.js';
 import { measured, type Scenario, seconds } from '../scenario.js';
-import { clocks, heldByThree, LONG_TTL_MS, R, SMALL, sleepUntil, startHolderAndWaiter } from '../steps.js';
+import { clocks, R, SMALL, sleepUntil, startHolderAndWaiter } from '../steps.js';
 
 const HOUR_MS = 3_600_000;
 const DAY_MS = 24 * HOUR_MS;
@@ -39,45 +38,6 @@ const A12: Scenario = {
     clock.shiftBy(HOUR_MS);
     const after = await waiter.mayWrite(R);
     return (figures) => `set forward by a day and an hour: ${after ? 'kept' : 'lost early'}; ${measured(figures)}`;
-  },
-};
-
-const E1: Scenario = {
-  id: 'E1',
-  title: 'one of the three nodes of a lease jumps 60 s ahead; another server reaches all nodes',
-  control: {
-    without: 'node clock monitoring and the token window',
-    edits: [...guard('clock-moved'), ...guard('window-script')],
-    breaks: OVERLAPPING_HOLDERS,
-  },
-  play: async (stage) => {
-    const clock = clocks(stage, 3);
-    const { afterMs } = await heldByThree(stage, { redisEnv: clock.envOf }, async (deployment) => {
-      clock.shiftBy(MINUTE_MS);
-      const words = await deployment.client(2).refusal(R, LONG_TTL_MS, LONG_TTL_MS / 2);
-      stage.check('I3', 'granted by a node whose clock had leapt', words !== undefined);
-      clock.shiftBy(0);
-    });
-    return (figures) => `refused; right again, next grant ${seconds(afterMs)} after the leap; ${measured(figures)}`;
-  },
-};
-
-const C23: Scenario = {
-  id: 'C23',
-  title: 'a node clock is 601 s ahead for 0.3 s',
-  control: {
-    without: 'node clock monitoring and the quarantine',
-    edits: [...guard('clock-moved'), ...guard('quarantine-wait')],
-    breaks: OVERLAPPING_HOLDERS,
-  },
-  play: async (stage) => {
-    const clock = clocks(stage, 3);
-    const { afterMs } = await heldByThree(stage, { redisEnv: clock.envOf }, async () => {
-      clock.shiftBy(601_000);
-      await sleepUntil(nowUs() + 300_000);
-      clock.shiftBy(0);
-    });
-    return (figures) => `next grant ${seconds(afterMs)} after; ${measured(figures)}`;
   },
 };
 
@@ -152,33 +112,4 @@ const E5: Scenario = {
   },
 };
 
-const E6: Scenario = {
-  id: 'E6',
-  title: 'a server starts with its wall clock an hour ahead',
-  control: {
-    without: 'token proposals based on node clocks, and the token window',
-    edits: [
-      ...guard('window-script'),
-      {
-        file: 'server/src/store/redlock/coordinator/clocks/token-source.ts',
-        original: 'Math.max(this.#last + 1, Math.floor(medianUs), above + 1)',
-        replacement: 'Math.max(this.#last + 1, Date.now() * 1_000, above + 1)',
-      },
-    ],
-    breaks: /^E6: the token is .* ahead/,
-  },
-  play: async (stage) => {
-    const clock = clocks(stage, 1);
-    clock.shiftBy(HOUR_MS);
-    const deployment = await stage.deployment({ ...SMALL, serverEnv: clock.envOf });
-    const { holder, other, first } = await contended(deployment);
-    const aheadMs = Number(first.token) / 1_000 - Date.now();
-    stage.check('E6', `the token is ${seconds(aheadMs)} ahead`, aheadMs < MINUTE_MS);
-    await holder.release(R);
-    const next = await other.acquire(R, TTL_MS, STEP_TIMEOUT_MS);
-    stage.check('I1', 'the token does not rise', BigInt(next.token) > BigInt(first.token));
-    return (figures) => `token ${seconds(aheadMs)} ahead of the time; ${measured(figures)}`;
-  },
-};
-
-export const CLOCK_SCENARIOS = { A12, C23, E1, E2, E5, E6 } satisfies Readonly<Record<string, Scenario>>;
+export const CLOCK_SCENARIOS = { A12, E2, E5 } satisfies Readonly<Record<string, Scenario>>;

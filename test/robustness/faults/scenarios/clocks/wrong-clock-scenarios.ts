@@ -11,7 +11,6 @@ import {
   WINDOW_MS,
 } from '../../harness/proxied-deployment.js';
 import { OVERLAPPING_HOLDERS } from '../../harness/stage.js';
-import { NO_SAFETY_MARGIN } from '../controls.js';
 import { measured, type Scenario, seconds } from '../scenario.js';
 import { clocks, LONG_TTL_MS, R, SMALL } from '../steps.js';
 
@@ -37,7 +36,7 @@ const E4: Scenario = {
         original: 'const FAULT_MS = 100;',
         replacement: 'const FAULT_MS = 1e9;',
       },
-      ...NO_SAFETY_MARGIN,
+      ...guard('client-abort-margin'),
     ],
     breaks: OVERLAPPING_HOLDERS,
   },

@@ -6,7 +6,7 @@ import { type Misused, misuse } from './misuse.js';
 const STREAMS = 20_000;
 /** A stream that is cancelled while it waits for its turn never reaches the service, so the storm opens more. */
 const OPENED = 2 * STREAMS;
-/** Node.js closes a connection after 1,000 cancelled streams. */
+/** Few enough that the server does not end the connection for a flood of cancellations. */
 const A_CONNECTION = 500;
 /** Allowance for the uncollected garbage of these streams. */
 const MAX_GROWTH_MB = 256;

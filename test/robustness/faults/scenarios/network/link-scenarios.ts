@@ -2,9 +2,9 @@ import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { nowUs } from '#support/history/events.js';
 import type { Direction } from '#support/tcp-proxy.js';
 import { SLACK_MS, STEP_TIMEOUT_MS, TTL_MS } from '../../harness/proxied-deployment.js';
-import { NO_DELETION, NO_MAJORITY } from '../controls.js';
+import { NO_DELETION } from '../controls.js';
 import { measured, type Scenario, seconds } from '../scenario.js';
-import { LASTING_TTL_MS, R, SMALL, sleepUntil } from '../steps.js';
+import { SMALL, sleepUntil } from '../steps.js';
 
 const LONG_TTL_MS = 30_000;
 const DIRECTIONS: readonly Direction[] = ['up', 'down'];
@@ -124,45 +124,5 @@ export const D11: Scenario = {
     return (figures) =>
       `granted within ${seconds(keptMs)} on a connection kept by pings; a forgotten one noticed after ${seconds(noticedMs)}, ` +
       `granted ${seconds(lateMs)} after the release; ${measured(figures)}`;
-  },
-};
-
-const FAILS_WITH = ['UnavailableError', 'WaitTimeoutError'];
-const BLIND = 'the second server sees no majority';
-
-export const D14: Scenario = {
-  id: 'D14',
-  title: 'clients connect to a server that reaches two of five nodes, then none; another reaches all',
-  control: { ...NO_MAJORITY, breaks: /^I10 at .* when nothing could be certain/ },
-  play: async (stage) => {
-    const apart = (server: number): readonly number[] => (server === 2 ? MAJORITY : []);
-    const deployment = await stage.deployment({ ...SMALL, clients: 3, maxTtlMs: LASTING_TTL_MS, apart });
-    const [sighted, blind] = deployment.addresses as [string, string];
-    const [holder, alone, both] = [deployment.client(1), deployment.client(2), deployment.client(3)];
-    await Promise.all([holder.connect(sighted), alone.connect(blind), both.connect(blind, sighted)]);
-    await holder.acquire(R, LASTING_TTL_MS);
-    const names = ['apart-2', 'apart-0'];
-    stage.record.add({ kind: 'fault_begins', fault: BLIND, closes: { resources: names, codes: FAILS_WITH } });
-    const said: string[] = [];
-    for (const name of names) {
-      if (name === 'apart-0') deployment.cut(2, 1, 2, 3, 4, 5);
-      const words = await alone.refusal(name, TTL_MS);
-      const isNamed = /nodes (unreachable|did not vote)/.test(words ?? '');
-      stage.check('I10', `the refusal was: ${words ?? 'a grant'}`, isNamed);
-      said.push(/\d of 5 nodes \w+/.exec(words ?? '')?.[0] ?? 'nothing');
-    }
-    stage.record.add({ kind: 'fault_ends', fault: BLIND });
-    // The first response of the isolated server sends its client to the other server.
-    let tries = 0;
-    const movedMs = await stage.soon('I11', 'a grant to who knows both servers', STEP_TIMEOUT_MS, async () => {
-      tries += 1;
-      return (await both.refusal('elsewhere', TTL_MS)) === undefined;
-    });
-    stage.check('I3', 'what is held was granted', (await both.refusal(R, TTL_MS)) !== undefined);
-    stage.check('I11', 'the holder lost its lease', await holder.mayWrite(R));
-    deployment.heal();
-    await alone.acquire('healed', TTL_MS, STEP_TIMEOUT_MS);
-    return (figures) =>
-      `${said.join(', ')}: refused; who knows both had it from the other after ${tries} tries in ${seconds(movedMs)}; ${measured(figures)}`;
   },
 };

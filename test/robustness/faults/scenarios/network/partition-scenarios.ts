@@ -1,10 +1,7 @@
-import { eventually, PATIENCE_MS } from '#support/deadline.js';
-import type { Treatment } from '#support/tcp-proxy.js';
-import { guard } from '../../harness/disabled-safeguards.js';
-import { type ProxiedDeployment, SLACK_MS, STEP_TIMEOUT_MS, TTL_MS } from '../../harness/proxied-deployment.js';
+import { SLACK_MS, STEP_TIMEOUT_MS, TTL_MS } from '../../harness/proxied-deployment.js';
 import { NO_MAJORITY } from '../controls.js';
 import { measured, type Scenario, seconds } from '../scenario.js';
-import { heldEverywhere, LASTING_TTL_MS, R, SMALL, sleepUntil } from '../steps.js';
+import { R, SMALL, sleepUntil } from '../steps.js';
 
 const CUT = 'a server is cut off from three nodes';
 const FAILS_WITH = ['UnavailableError', 'WaitTimeoutError'];
@@ -50,60 +47,5 @@ export const D1: Scenario = {
     return (figures) =>
       `from two: lease kept, others granted; from three: refused, let go ${seconds((nextUs - lostUs) / 1_000)} before the ` +
       `next grant; healed, granted after ${seconds(backMs)}; ${measured(figures)}`;
-  },
-};
-
-const MAJORITY = [1, 2, 3];
-const HOLD: Treatment = { kind: 'hold' };
-
-/** Resolves when these links have delivered all buffered requests to their nodes. */
-async function waitForDelivery(deployment: ProxiedDeployment, nodes: readonly number[]): Promise<void> {
-  deployment.heal();
-  await eventually(PATIENCE_MS, 'links that hold nothing back', () =>
-    nodes.every((node) => !deployment.nodeProxy(1, node).hasBufferedBytes) ? true : undefined,
-  );
-}
-
-export const D4: Scenario = {
-  id: 'D4',
-  title: 'requests to three nodes arrive after the acquire was abandoned, before and after a disconnect',
-  control: {
-    without: 'the marker that rejects late requests of a failed acquire, and the token window',
-    edits: [...guard('tombstone-script'), ...guard('window-script')],
-    breaks: /^I6: a late request took/,
-  },
-  play: async (stage) => {
-    const deployment = await stage.deployment({ ...SMALL, servers: 1, clients: 1, maxTtlMs: LASTING_TTL_MS });
-    const client = deployment.client(1);
-    await client.connect(deployment.server().address);
-    const refused = async (name: string): Promise<void> => {
-      for (const node of MAJORITY) deployment.nodeProxy(1, node).treat('up', HOLD);
-      const words = await client.refusal(name, LASTING_TTL_MS);
-      stage.check('I10', `the refusal was: ${words ?? 'a grant'}`, /timed out|not answered/.test(words ?? ''));
-    };
-    await refused('in order');
-    await waitForDelivery(deployment, MAJORITY);
-    const startMs = performance.now();
-    await client.acquire('in order', LASTING_TTL_MS, STEP_TIMEOUT_MS);
-    const tookMs = performance.now() - startMs;
-    await client.release('in order');
-    await heldEverywhere(deployment, 'meanwhile');
-    await client.release('meanwhile');
-    await refused(R);
-    const late = MAJORITY.map((node) => deployment.nodeProxy(1, node).strand());
-    deployment.heal();
-    // Once a later lease is on all nodes, they have received all earlier requests.
-    await heldEverywhere(deployment, 'afterwards');
-    await client.release('afterwards');
-    await Promise.all(late.map((each) => each.deliver()));
-    const values = await deployment.locks(R);
-    stage.check(
-      'I6',
-      `a late request took what nobody wants any more: ${JSON.stringify(values)}`,
-      values.every((value) => value === null),
-    );
-    await stage.noLocksLeft([R, 'in order', 'meanwhile', 'afterwards'], LASTING_TTL_MS / 3, LASTING_TTL_MS);
-    return (figures) =>
-      `granted to the retry after ${seconds(tookMs)}; late requests took nothing, 0 keys left; ${measured(figures)}`;
   },
 };

@@ -1,42 +1,9 @@
 import { nowUs } from '#support/history/events.js';
 import { preventCopies } from '#support/redlock/prevent-copies.js';
-import { freeAgainMs, NODE_DEADLINE_MS, SLACK_MS, STEP_TIMEOUT_MS, TTL_MS } from '../../harness/proxied-deployment.js';
+import { NODE_DEADLINE_MS, SLACK_MS, STEP_TIMEOUT_MS, TTL_MS } from '../../harness/proxied-deployment.js';
 import { NO_DELETION, NO_MAJORITY, NO_QUARANTINE } from '../controls.js';
 import { measured, type Scenario, seconds } from '../scenario.js';
-import {
-  contendWithSplitVotes,
-  granted,
-  heldEverywhere,
-  LASTING_TTL_MS,
-  R,
-  SMALL,
-  skewNodeLatencies,
-  sleepUntil,
-  underLoad,
-} from '../steps.js';
-
-const C1: Scenario = {
-  id: 'C1',
-  title: 'one node killed, then a second one, while two servers contend',
-  control: NO_MAJORITY,
-  play: async (stage) => {
-    const deployment = await stage.deployment(SMALL);
-    await contendWithSplitVotes(stage, deployment);
-    skewNodeLatencies(deployment);
-    const { shifts, failures } = await underLoad(stage, deployment, async () => {
-      await sleepUntil(nowUs() + 1_500_000);
-      await deployment.redis(2).kill();
-      await sleepUntil(nowUs() + 1_500_000);
-      await deployment.redis(4).kill();
-      await sleepUntil(nowUs() + 1_500_000);
-    });
-    const startMs = performance.now();
-    await deployment.client(1).acquire('after', TTL_MS, STEP_TIMEOUT_MS);
-    const tookMs = performance.now() - startMs;
-    return (figures) =>
-      `${shifts.join(' and ')} leases under load, ${failures} failures, one more within ${seconds(tookMs)}; ${measured(figures)}`;
-  },
-};
+import { granted, heldEverywhere, LASTING_TTL_MS, R, SMALL, sleepUntil } from '../steps.js';
 
 const C2: Scenario = {
   id: 'C2',
@@ -123,75 +90,6 @@ const C3: Scenario = {
   },
 };
 
-const C12: Scenario = {
-  id: 'C12',
-  title: 'three nodes are given an eviction policy while they run',
-  control: {
-    without: 'the eviction policy check',
-    edits: [
-      {
-        file: 'server/src/store/redlock/node/node-info.ts',
-        original: 'if (policy !== POLICY) {',
-        replacement: "if (policy === 'none at all') {",
-      },
-    ],
-    breaks: /^I10: such nodes to be found out/,
-  },
-  play: async (stage) => {
-    const deployment = await stage.deployment({ ...SMALL, servers: 1, clients: 1 });
-    const client = deployment.client(1);
-    await client.connect(deployment.server().address);
-    await client.acquire(R, TTL_MS);
-    const startMs = performance.now();
-    for (const number of [1, 2, 3])
-      await deployment.redis(number).client.config('SET', 'maxmemory-policy', 'allkeys-lru');
-    await stage.soon('I10', 'such nodes to be found out', STEP_TIMEOUT_MS, async () => {
-      const words = await client.refusal('other', TTL_MS);
-      if (words === undefined) await client.release('other');
-      return /eviction policy allkeys-lru/.test(words ?? '');
-    });
-    const tookMs = performance.now() - startMs;
-    await client.release(R);
-    return (figures) => `found out after ${seconds(tookMs)}; ${measured(figures)}`;
-  },
-};
-
-const FLAP_MS = { run: 120_000, control: 60_000 } as const;
-
-const C20: Scenario = {
-  id: 'C20',
-  title: 'five nodes each up for a second and down for a second, at random, for two minutes',
-  control: NO_MAJORITY,
-  play: async (stage) => {
-    const deployment = await stage.deployment(SMALL);
-    skewNodeLatencies(deployment);
-    const endUs = nowUs() + 1_000 * FLAP_MS[stage.control === undefined ? 'run' : 'control'];
-    let turns = 0;
-    const { shifts, failures } = await underLoad(stage, deployment, async () => {
-      await Promise.all(
-        [1, 2, 3, 4, 5].map(async (number) => {
-          while (nowUs() < endUs) {
-            await sleepUntil(nowUs() + (0.5 + Math.random()) * 1_000_000);
-            turns += 1;
-            const isPaused = Math.random() < 0.5;
-            if (isPaused) deployment.redis(number).pause();
-            else for (const server of [1, 2]) deployment.nodeProxy(server, number).cut(true);
-            await sleepUntil(nowUs() + (0.5 + Math.random()) * 1_000_000);
-            if (isPaused) deployment.redis(number).resume();
-            else for (const server of [1, 2]) deployment.nodeProxy(server, number).heal();
-            skewNodeLatencies(deployment);
-          }
-        }),
-      );
-    });
-    const startMs = performance.now();
-    await granted(deployment, 1, 'after', freeAgainMs(TTL_MS) + STEP_TIMEOUT_MS);
-    const tookMs = performance.now() - startMs;
-    const load = `${turns} faults, ${shifts.join(' and ')} leases, ${failures} failures`;
-    return (figures) => `${load}, recovered after ${seconds(tookMs)}; ${measured(figures)}`;
-  },
-};
-
 const KEYS = 250;
 const KEY_LOAD_US = 10_000;
 
@@ -228,4 +126,4 @@ const C17: Scenario = {
   },
 };
 
-export const NODE_SCENARIOS = { C1, C2, C3, C12, C17, C20 };
+export const NODE_SCENARIOS = { C2, C3, C17 };

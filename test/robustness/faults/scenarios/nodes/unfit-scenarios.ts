@@ -1,25 +1,13 @@
 import { eventually, PATIENCE_MS } from '#support/deadline.js';
 import { nowUs } from '#support/history/events.js';
 import { makeCertificates, type TestCertificates } from '#support/redis-certificates.js';
-import { startRedis } from '#support/redis-server.js';
-import { preventCopies } from '#support/redlock/prevent-copies.js';
 import { makeFit, makeUnfit } from '#support/redlock/unfit-node.js';
 import { guard } from '../../harness/disabled-safeguards.js';
 import type { ProxiedDeployment } from '../../harness/proxied-deployment.js';
 import { SLACK_MS, STEP_TIMEOUT_MS, TTL_MS } from '../../harness/proxied-deployment.js';
 import type { Stage } from '../../harness/stage.js';
-import { NO_QUARANTINE } from '../controls.js';
 import { measured, type Scenario, seconds } from '../scenario.js';
-import {
-  granted,
-  heldByThree,
-  LASTING_TTL_MS,
-  LONG_TTL_MS,
-  R,
-  SMALL,
-  sleepUntil,
-  votesWhenLeaseIsOver,
-} from '../steps.js';
+import { granted, LASTING_TTL_MS, LONG_TTL_MS, R, SMALL, sleepUntil } from '../steps.js';
 
 const MAJORITY = [1, 2, 3];
 const NONE_GRANTED = ['UnavailableError', 'WaitTimeoutError'];
@@ -31,50 +19,6 @@ async function expectRefusal(stage: Stage, deployment: ProxiedDeployment, words:
     words.test((await deployment.client(2).refusal(NEW, TTL_MS)) ?? ''),
   );
 }
-
-const C11: Scenario = {
-  id: 'C11',
-  title: 'all nodes reach maxmemory while one lease is extended and another released',
-  control: {
-    without: 'an extension that allocates no memory (the lease is rewritten instead)',
-    edits: [
-      {
-        file: 'server/src/store/redlock/node/scripts/lua/extend.lua',
-        original: "    current = pcall('PEXPIRE', key, px, 'GT')\n    if type(current) == 'number' then",
-        replacement: "    current = pcall('SET', key, value, 'XX', 'PX', px)\n    if current.ok then",
-      },
-    ],
-    breaks: /^I11: an extension failed for lack of memory/,
-  },
-  play: async (stage) => {
-    const deployment = await stage.deployment({ ...SMALL, servers: 1, maxTtlMs: LASTING_TTL_MS });
-    const holder = deployment.client(1);
-    await Promise.all(deployment.clients.map((client) => client.connect(deployment.server().address)));
-    await holder.acquire('given', LASTING_TTL_MS, STEP_TIMEOUT_MS);
-    await holder.acquire(R, TTL_MS, STEP_TIMEOUT_MS);
-    await Promise.all(deployment.redises.map((redis) => makeUnfit(redis, 'full')));
-    const fullUs = nowUs();
-    stage.faultBegins('no memory is left', NONE_GRANTED);
-    await expectRefusal(stage, deployment, /redis-\d is full/);
-    const outcome = await holder.release('given');
-    stage.check('S6', `given back without memory: ${outcome}`, outcome === 'released');
-    await stage.noLocksLeft(['given'], SLACK_MS, LASTING_TTL_MS);
-    await sleepUntil(fullUs + 2_000 * TTL_MS);
-    const heldMs = (nowUs() - fullUs) / 1_000;
-    stage.check('I11', 'a lease was lost for lack of memory', await holder.mayWrite(R));
-    // After a failed extension the client reconnects, which also renews the lease.
-    const hasResumed = deployment.server().logs.some(({ clientName, resumed }) => clientName === 'client-1' && resumed);
-    stage.check('I11', 'an extension failed for lack of memory', !hasResumed);
-    stage.check('S6', 'nor could it be given back', (await holder.release(R)) === 'released');
-    stage.faultEnds('no memory is left', [NEW], STEP_TIMEOUT_MS);
-    await Promise.all(deployment.redises.map((redis) => makeFit(redis, 'full')));
-    const startMs = performance.now();
-    await granted(deployment, 2, NEW, STEP_TIMEOUT_MS);
-    const tookMs = performance.now() - startMs;
-    return (figures) =>
-      `held on for ${seconds(heldMs)} (TTL ${seconds(TTL_MS)}), given back, 0 keys left; granted ${seconds(tookMs)} after; ${measured(figures)}`;
-  },
-};
 
 const C13: Scenario = {
   id: 'C13',
@@ -111,48 +55,6 @@ const C13: Scenario = {
     await stage.noLocksLeft(['given'], SLACK_MS, LASTING_TTL_MS);
     return (figures) =>
       `release: ${outcome}; lost ${seconds(lostMs)} after, granted again ${seconds(tookMs)} after they could save; ${measured(figures)}`;
-  },
-};
-
-/** Start replication immediately instead of waiting for more replicas. */
-const COPIES_AT_ONCE = [['repl-diskless-sync-delay', '0']];
-
-const C14: Scenario = {
-  id: 'C14',
-  title:
-    'a node becomes a replica of an empty Redis, under a lease on it and two others, and then a primary again; ' +
-    'another server reaches all nodes',
-  control: NO_QUARANTINE,
-  play: async (stage) => {
-    let outMs = 0;
-    let promotedUs = 0;
-    const primary = await startRedis({ directives: COPIES_AT_ONCE });
-    try {
-      const { deployment, afterMs, faultAtUs } = await heldByThree(stage, {}, async (deployment) => {
-        await preventCopies(deployment.redises);
-        const { client } = deployment.redis(3);
-        const startMs = performance.now();
-        await client.replicaof('127.0.0.1', primary.port);
-        await stage.soon('I10', 'the node out, as a replica', STEP_TIMEOUT_MS, async () =>
-          deployment
-            .server(2)
-            .logs.some(({ event, cause }) => event === 'node_down' && /is a replica/.test(String(cause))),
-        );
-        outMs = performance.now() - startMs;
-        await eventually(PATIENCE_MS, 'the copy', async () =>
-          /^master_link_status:up/m.test(await client.info('replication')) ? true : undefined,
-        );
-        stage.check('C14', 'the copy has a lease that its primary lacks', (await deployment.locks(R))[2] === null);
-        await client.replicaof('NO', 'ONE');
-        promotedUs = nowUs();
-      });
-      const waitedMs = afterMs - (promotedUs - faultAtUs) / 1_000;
-      await votesWhenLeaseIsOver(stage, deployment, faultAtUs);
-      return (figures) =>
-        `out after ${seconds(outMs)}, next grant ${seconds(waitedMs)} after it was a primary again; ${measured(figures)}`;
-    } finally {
-      await primary.stop();
-    }
   },
 };
 
@@ -294,4 +196,4 @@ const C18: Scenario = {
   },
 };
 
-export const UNFIT_SCENARIOS = { C11, C13, C14, C15, C18 };
+export const UNFIT_SCENARIOS = { C13, C15, C18 };

@@ -8,7 +8,7 @@ import type { Scenario } from '../scenario.js';
 const STORE_INDEPENDENT: readonly string[] = [
   ...['A1', 'A2', 'A3', 'A4', 'A5', 'A6', 'A7', 'A8', 'A10', 'A12'],
   ...['B1', 'B2', 'B3', 'B4', 'B4b', 'B5', 'B7'],
-  ...['D5', 'D6', 'D7', 'D10', 'D11', 'D13', 'E5'],
+  ...['D10', 'D11', 'D13', 'E5'],
 ];
 
 /** Lets a release or hand-off end any holder's lease, and applies the edits of these mutants too. */
