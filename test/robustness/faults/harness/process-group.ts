@@ -17,13 +17,12 @@ export class ProcessGroup<Message> {
   constructor() {
     // Under root, PostgreSQL runs as another user, who must reach this directory and may not reach the checkout.
     chmodSync(this.#temporary, 0o755);
-    process.on('exit', () => rmSync(this.#temporary, { recursive: true, force: true }));
-    for (const signal of ['SIGINT', 'SIGTERM'] as const) {
-      process.on(signal, () => {
-        this.#end();
-        process.exit(signal === 'SIGINT' ? 130 : 143);
-      });
-    }
+    process.on('exit', () => {
+      this.#end();
+      rmSync(this.#temporary, { recursive: true, force: true });
+    });
+    process.on('SIGINT', () => process.exit(130));
+    process.on('SIGTERM', () => process.exit(143));
   }
 
   /** Resolves when the group has exited or was killed after `limitMs`. */
@@ -45,6 +44,7 @@ export class ProcessGroup<Message> {
       removeVethPairs(pid);
       removeMemoryCgroup(pid);
     }
+    this.#running = undefined;
     for (const name of readdirSync(this.#temporary)) {
       const path = join(this.#temporary, name);
       if (name.startsWith('holdfast-postgres-')) stopPostgres(path);

@@ -13,6 +13,8 @@ export interface Scenario {
   readonly store?: Plan['store'];
   /** The control run, which must produce violations. */
   readonly control: Control;
+  /** The scenario loads the machine, or limits a latency or a size that another scenario's load would change. */
+  readonly runsAlone?: true;
   /** Returns why the scenario cannot run on this machine, or `undefined` if it can. */
   readonly impossible?: () => Promise<string | undefined>;
 }

@@ -222,6 +222,7 @@ async function manyNames(scene: Scene): Promise<string> {
 
 const J15: Scenario = {
   id: 'J15',
+  runsAlone: true,
   title: `${WAITERS} waiters on one lock, ${NAMES} names, and a flood of ${FLOOD} names`,
   control: {
     without: 'the per-session request limit',

@@ -18,6 +18,7 @@ const WAIT_MS = 120_000;
 
 const J12: Scenario = {
   id: 'J12',
+  runsAlone: true,
   title: `${QUEUE} waiters in ${LINES} processes on one resource, with random cancellations`,
   control: {
     without: 'FIFO order (the queue is a stack)',

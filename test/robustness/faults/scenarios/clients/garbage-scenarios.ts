@@ -13,6 +13,7 @@ const HOLD_MS = 60;
 
 export const A6: Scenario = {
   id: 'A6',
+  runsAlone: true,
   title: `clients churn ${LIVE_MB} MB of heap each while holding ${SHORT_TTL_MS} ms leases`,
   control: NO_OWN_CLOCK,
   play: async (stage) => {

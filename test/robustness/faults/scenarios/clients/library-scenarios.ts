@@ -63,6 +63,7 @@ const OTHERS = 'waited for by the one who is killed';
 
 const A11: Scenario = {
   id: 'A11',
+  runsAlone: true,
   title: `a client with ${HOARD} leases, which waits for one more, is killed`,
   control: {
     without: 'removing disconnected waiters from the queues',

@@ -82,6 +82,7 @@ async function dialled({ id, stage, deployment, watch }: Misused): Promise<strin
 
 const H13: Scenario = {
   id: 'H13',
+  runsAlone: true,
   title: `${CONNECTIONS} connections, ${AT_ONCE} at a time, to a server limited to ${CAP}`,
   control: NO_CAP,
   play: misuse('H13', {

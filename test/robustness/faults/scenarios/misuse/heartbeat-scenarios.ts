@@ -99,6 +99,7 @@ async function flood(stream: WireStream): Promise<void> {
 
 const H12: Scenario = {
   id: 'H12',
+  runsAlone: true,
   title: 'streams with no heartbeats, 1,000 per second, and as many as the server answers',
   control: {
     without: 'skipping silent waiters',

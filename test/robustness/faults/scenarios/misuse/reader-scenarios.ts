@@ -67,6 +67,7 @@ function hasEnded({ end }: WireStream): boolean {
 
 const H1: Scenario = {
   id: 'H1',
+  runsAlone: true,
   title: `a client that stops reading: ${FLOODS} streams with ${FRAMES * MESSAGES} answers each, one with little unread`,
   control: NO_BOUNDS,
   play: misuse('H1', {

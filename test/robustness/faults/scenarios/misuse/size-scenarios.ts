@@ -72,6 +72,7 @@ async function tooLong(misused: Misused): Promise<string> {
 
 const H5: Scenario = {
   id: 'H5',
+  runsAlone: true,
   title: `headers of 1 MB; ${LONG_MESSAGES} messages of ${LONG_MB} MB, and ${BOMBS} small ones that unpack to ${BOMB_MB} MB each, at once`,
   control: NO_LIMIT,
   play: misuse('H5', { ...FOUND_OUT_BY_PING, maxGrowthMb: MAX_GROWTH_MB, play: tooLong }),

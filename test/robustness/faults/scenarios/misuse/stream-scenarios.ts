@@ -38,6 +38,7 @@ async function runStreamStorm({ id, stage, deployment }: Misused): Promise<strin
 
 const H2: Scenario = {
   id: 'H2',
+  runsAlone: true,
   title: `${OPENED} streams opened and cancelled at once`,
   control: NO_END,
   play: misuse('H2', { maxGrowthMb: MAX_GROWTH_MB, play: runStreamStorm }),

@@ -64,6 +64,7 @@ function addresses({ servers }: ProxiedDeployment): readonly string[] {
 
 const D10: Scenario = {
   id: 'D10',
+  runsAlone: true,
   title: `${LOSSES.join(', ')} % of packets lost on every link of servers and clients; ${SLOW_BITS / 1_000} kbit/s for clients`,
   control: NO_OWN_CLOCK,
   impossible: () => NetworkNamespace.impossible(),

@@ -82,6 +82,7 @@ function sleeping(deployment: ProxiedDeployment, nodes: readonly number[]): Prom
 
 export const C16: Scenario = {
   id: 'C16',
+  runsAlone: true,
   title: `two nodes have ${FAR_MS} ms latency, then sleep, then one runs an endless script; then three sleep`,
   control: ALL_ANSWER,
   play: async (stage) => {

@@ -84,6 +84,7 @@ async function killRepeatedly(stage: Stage, crowd: CrowdProcess) {
 
 const G1: Scenario = {
   id: 'G1',
+  runsAlone: true,
   title: `a server with the embedded store is killed ${KILLS} times under load, and then its disk refuses a write`,
   control: {
     without: 'the disk sync before a grant is acknowledged',

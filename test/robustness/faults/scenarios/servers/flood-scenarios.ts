@@ -29,6 +29,7 @@ const NO_LIMIT: Control = {
 
 export const B8: Scenario = {
   id: 'B8',
+  runsAlone: true,
   title: `${FLOODERS * FLOOD_EACH} requests at once for one resource, at a server in ${MEMORY_LIMIT_MB} MB`,
   control: NO_LIMIT,
   play: async (stage) => {

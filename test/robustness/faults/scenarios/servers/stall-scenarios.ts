@@ -22,6 +22,7 @@ function since(server: ServerProcess, before: number): readonly LogLine[] {
 
 const C25: Scenario = {
   id: 'C25',
+  runsAlone: true,
   title: `a server stalls for 150 ms, ${STALLS} times, with node replies in its buffers`,
   control: {
     without: 'the allowance for replies that are read late',

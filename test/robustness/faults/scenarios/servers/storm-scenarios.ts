@@ -30,6 +30,7 @@ function maxAttempts(withinMs: number): number {
 
 export const D13: Scenario = {
   id: 'D13',
+  runsAlone: true,
   title: `the server of ${CLIENTS} clients is killed, each of which holds a lease, and comes back`,
   control: NO_HOLDER_CHECK,
   play: async (stage) => {
