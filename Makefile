@@ -139,7 +139,7 @@ mutants: $(INSTALLED) ### remove one safety check at a time and require a test t
 	@scripts/build && scripts/releases/build-releases
 	@cd test && exec node --import tsx --conditions @holdfast/source robustness/mutants/main.ts $(MUTANTS)
 
-faults: $(INSTALLED) ### run the fault scenarios with real processes, each with a control unless CONTROLS=off; ROWS=A,C5 selects
+faults: $(INSTALLED) ### run the fault scenarios with real processes, each with a control unless CONTROLS=off; ROWS=A,C6 selects
 	@scripts/build
 	@cd test && node support/bundle-programs.mjs && BUILT=programs exec node --import tsx --conditions @holdfast/source robustness/faults/scenarios/main.ts
 

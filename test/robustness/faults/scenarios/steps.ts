@@ -57,12 +57,12 @@ export async function mustNotWrite(
  * Makes all clients contend for one resource, each at its own server, until `disturb` completes. `disturb` starts when
  * every client has used a lease, since it would otherwise hit idle servers. Earlier leases do not count as progress.
  */
-export async function underLoad(stage: Stage, deployment: ProxiedDeployment, disturb: () => Promise<void>, holdMs = 2) {
+export async function underLoad(stage: Stage, deployment: ProxiedDeployment, disturb: () => Promise<void>) {
   const servers = deployment.servers.length;
   await Promise.all(
     deployment.clients.map((client, index) => client.connect(deployment.server((index % servers) + 1).address)),
   );
-  for (const client of deployment.clients) client.work([R], TTL_MS, holdMs, deployment.resource.address);
+  for (const client of deployment.clients) client.work([R], TTL_MS, 2, deployment.resource.address);
   let before: readonly number[] = [];
   await stage.soon('I11', 'a write by every client', STEP_TIMEOUT_MS, () => {
     const { log } = deployment.resource;
@@ -126,20 +126,9 @@ const REACHABILITY_REPORT_US = 5_000_000;
  * Grants a lease on nodes 1 to 3 only, injects a fault into node 3, and requests the resource at a server that also
  * reaches 4 and 5.
  */
-export async function heldByThree(
-  stage: Stage,
-  more: Partial<Plan>,
-  injectFault: (deployment: ProxiedDeployment) => Promise<unknown>,
-) {
+export async function heldByThree(stage: Stage, injectFault: (deployment: ProxiedDeployment) => Promise<unknown>) {
   const apart = (server: number): readonly number[] => (server === 1 ? [4, 5] : []);
-  const deployment = await stage.deployment({
-    nodes: 5,
-    servers: 2,
-    clients: 2,
-    maxTtlMs: LONG_TTL_MS,
-    apart,
-    ...more,
-  });
+  const deployment = await stage.deployment({ ...SMALL, maxTtlMs: LONG_TTL_MS, apart });
   const [holder, other] = [deployment.client(1), deployment.client(2)];
   await Promise.all([holder.connect(deployment.server(1).address), other.connect(deployment.server(2).address)]);
   // Server 1's last reports at nodes 4 and 5 would keep node 3 from being replaced, and hide a missing quarantine.

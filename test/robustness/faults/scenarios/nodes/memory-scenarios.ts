@@ -27,7 +27,7 @@ const C6: Scenario = {
     breaks: OVERLAPPING_HOLDERS,
   },
   play: async (stage) => {
-    const { deployment, afterMs, faultAtUs } = await heldByThree(stage, {}, async (before) => {
+    const { deployment, afterMs, faultAtUs } = await heldByThree(stage, async (before) => {
       await preventCopies(before.redises);
       await before.redis(3).restart({ empty: true });
       await eventually(PATIENCE_MS, 'its quarantine', async () => (await leftS(before, 2)) > 0 || undefined);
