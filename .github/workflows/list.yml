@@ -18,7 +18,7 @@ jobs:
     outputs:
       suites: ${{ steps.names.outputs.suites }}
     steps:
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - id: names
@@ -39,18 +39,18 @@ jobs:
       # The tests install Debian packages, mount small file systems and create namespaces.
       options: --init --privileged
     steps:
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@v7
         with:
           # The compatibility checks and upgrade tests build earlier releases from the history.
           fetch-depth: 0
           persist-credentials: false
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       # Debian's Python and Java are too old.
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
       - name: Cache the builds of Go and of releases, and Maven's downloads
-        uses: actions/cache@v5
+        uses: actions/cache@v6
         with:
           path: |
             ~/.cache/go-build
@@ -61,7 +61,7 @@ jobs:
       - run: .ci/list ${{ inputs.list }} ${{ matrix.suite }}
       - name: Keep the histories of failed runs
         if: failure()
-        uses: actions/upload-artifact@v6
+        uses: actions/upload-artifact@v7
         with:
           name: histories-${{ matrix.suite }}
           path: |
