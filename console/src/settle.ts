@@ -13,7 +13,7 @@ export type Verdict = Pick<RequestOf<'IdempotencyService/Settle'>, 'done' | 'not
  */
 export async function settle({ key = '', namespace = '', token: judged }: Intent, verdict: Verdict): Promise<void> {
   const name = await leaseName(key);
-  const lock = { namespace, names: [name], key: hex(crypto.getRandomValues(new Uint8Array(24))) };
+  const lock = { namespace, names: [name], key: crypto.getRandomValues(new Uint8Array(24)).toHex() };
   // The server checks permissions against the key, so send the key as the value if the lease name is a hash.
   const value = name.endsWith(key) ? '' : key;
   try {
@@ -43,9 +43,5 @@ async function leaseName(key: string): Promise<string> {
   if (!isSecureContext) {
     throw new ApiError('unimplemented', 'A key this long needs HTTPS or localhost. Use holdfast intents settle.');
   }
-  return `intent:${hex(new Uint8Array(await crypto.subtle.digest('SHA-256', encoder.encode(key))))}`;
-}
-
-function hex(bytes: Uint8Array): string {
-  return Array.from(bytes, (byte) => byte.toString(16).padStart(2, '0')).join('');
+  return `intent:${new Uint8Array(await crypto.subtle.digest('SHA-256', encoder.encode(key))).toHex()}`;
 }

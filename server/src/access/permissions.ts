@@ -45,7 +45,7 @@ export class Permissions {
     for (const rule of rules) {
       const { identity } = rule;
       if (identity === undefined) this.#wildcardRules.push(rule);
-      else this.#rulesByIdentity.set(identity, [...(this.#rulesByIdentity.get(identity) ?? []), rule]);
+      else this.#rulesByIdentity.getOrInsert(identity, []).push(rule);
     }
   }
 

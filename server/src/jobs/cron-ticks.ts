@@ -101,10 +101,8 @@ function zoneNamed(timeZone: string): Intl.DateTimeFormat | undefined {
   // Only some versions of Node.js take an offset such as +02:00 for a zone.
   if (!/^[a-z][ -~]*$/i.test(timeZone)) return undefined;
   try {
-    const key = timeZone.toLowerCase();
-    const zone = ZONES.get(key) ?? new Intl.DateTimeFormat('en-US', { timeZone, timeZoneName: 'longOffset' });
-    ZONES.set(key, zone);
-    return zone;
+    const options = { timeZone, timeZoneName: 'longOffset' } as const;
+    return ZONES.getOrInsertComputed(timeZone.toLowerCase(), () => new Intl.DateTimeFormat('en-US', options));
   } catch {
     return undefined;
   }
@@ -186,17 +184,13 @@ class CronSchedule {
     if (dayOfMonth.isWildcard && dayOfWeek.isWildcard) return true;
     const lastDay = new Date(Date.UTC(date.getUTCFullYear(), date.getUTCMonth() + 1, 0)).getUTCDate();
     const kind = `${lastDay} ${date.getUTCDate()} ${date.getUTCDay()}`;
-    const fires = this.#firesByKind.get(kind) ?? this.#expression.includesDate(date);
-    this.#firesByKind.set(kind, fires);
-    return fires;
+    return this.#firesByKind.getOrInsertComputed(kind, () => this.#expression.includesDate(date));
   }
 
   /** Returns the spans that hold for two days on either side of a time, in which clocks change at most once. */
   #spansAround(ms: number): readonly Span[] {
     const day = Math.floor(ms / DAY_MS);
-    const spans = this.#spansByDay.get(day) ?? this.#findSpans((day - 2) * DAY_MS, (day + 3) * DAY_MS);
-    this.#spansByDay.set(day, spans);
-    return spans;
+    return this.#spansByDay.getOrInsertComputed(day, () => this.#findSpans((day - 2) * DAY_MS, (day + 3) * DAY_MS));
   }
 
   #findSpans(fromMs: number, toMs: number): readonly Span[] {

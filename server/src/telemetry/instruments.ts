@@ -12,9 +12,7 @@ function seriesOf<T>(series: Map<string, T>, label: string, create: () => T): T 
   const known = series.get(label);
   if (known !== undefined) return known;
   const key = series.size < MAX_LABEL_VALUES ? label : 'other';
-  const created = series.get(key) ?? create();
-  series.set(key, created);
-  return created;
+  return series.getOrInsertComputed(key, create);
 }
 
 /** A counter for each value of a label. */

@@ -16,12 +16,8 @@ export function metricProducer(sources: readonly MetricSource[], startMs: number
 }
 
 function collect(sources: readonly MetricSource[], startMs: number): CollectionResult {
-  const byMetric = new Map<MetricName, Reading[]>();
-  for (const reading of sources.flatMap((source) => source())) {
-    const series = byMetric.get(reading.metric);
-    if (series === undefined) byMetric.set(reading.metric, [reading]);
-    else series.push(reading);
-  }
+  const readings = sources.flatMap((source) => source());
+  const byMetric = Map.groupBy(readings, ({ metric }) => metric);
   const span = { startTime: hrTime(startMs), endTime: hrTime(Date.now()) };
   const metrics = [...byMetric].map(([name, series]) => metricData(name, series, span));
   const scope = { name: 'holdfast' };

@@ -93,9 +93,7 @@ export class CycleSearch {
 }
 
 function vertexAt(vertices: Map<string, Vertex>, key: string): Vertex {
-  const vertex = vertices.get(key) ?? new Vertex();
-  vertices.set(key, vertex);
-  return vertex;
+  return vertices.getOrInsertComputed(key, () => new Vertex());
 }
 
 /** Repeatedly removes vertices without incoming or without outgoing edges, which cannot be in a cycle. */

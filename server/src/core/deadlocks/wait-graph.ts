@@ -40,13 +40,8 @@ export class WaitGraph {
   /** Adds a request that starts waiting. */
   add(request: LeaseRequest): void {
     for (const [index, lease] of this.#indexEntries(request)) {
-      const byResource = index.get(lease) ?? new Map<Resource, Set<LeaseRequest>>();
-      index.set(lease, byResource);
-      for (const { resource } of request.places) {
-        const requests = byResource.get(resource);
-        if (requests === undefined) byResource.set(resource, new Set([request]));
-        else requests.add(request);
-      }
+      const byResource = index.getOrInsertComputed(lease, () => new Map());
+      for (const { resource } of request.places) byResource.getOrInsertComputed(resource, () => new Set()).add(request);
     }
   }
 

@@ -18,8 +18,7 @@ export function groupSizes(requests: Iterable<LeaseRequest>): ReadonlyMap<LockGr
   for (const request of requests) {
     const { group, state } = request;
     if (group === undefined || isElsewhere(request)) continue;
-    const size = sizes.get(group) ?? { holders: 0, waiters: 0 };
-    sizes.set(group, size);
+    const size = sizes.getOrInsertComputed(group, () => ({ holders: 0, waiters: 0 }));
     if (isPending(request)) size.waiters += 1;
     else if (state === 'held' || state === 'adopting' || state === 'unadopted') size.holders += 1;
   }

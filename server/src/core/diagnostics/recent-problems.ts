@@ -139,8 +139,7 @@ export class RecentProblems {
   rejected(failure: Failure, clientName: string): void {
     const { field, reason } = failure;
     if (NO_REJECTIONS.has(reason)) return;
-    const tally = this.#rejections.get(reason) ?? new Tally(this.clock);
-    this.#rejections.set(reason, tally);
+    const tally = this.#rejections.getOrInsertComputed(reason, () => new Tally(this.clock));
     tally.add(`${field} ${clientName}`, { clientName, failure });
   }
 

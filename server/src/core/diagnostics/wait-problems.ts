@@ -93,9 +93,7 @@ export class WaitProblems {
     }
     if (this.#cancellationCount >= MAX_CANCELLATIONS) this.#take(this.#cancellations.keys().next().value ?? '');
     const caller = callerOf(request);
-    const cancellations = this.#cancellations.get(caller) ?? [];
-    cancellations.push({ atMs, group, retract });
-    this.#cancellations.set(caller, cancellations);
+    this.#cancellations.getOrInsert(caller, []).push({ atMs, group, retract });
     this.#cancellationCount += 1;
   }
 

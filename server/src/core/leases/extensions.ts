@@ -154,9 +154,7 @@ export class Extensions {
       round.pending -= 1;
       if (durationMs !== undefined) {
         round.renewed += 1;
-        const ids = round.byDuration.get(durationMs);
-        if (ids === undefined) round.byDuration.set(durationMs, [request.id]);
-        else ids.push(request.id);
+        round.byDuration.getOrInsert(durationMs, []).push(request.id);
       }
       this.#answerIfDone(trigger, round);
     });

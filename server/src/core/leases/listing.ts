@@ -49,16 +49,11 @@ export function leaseFinder(
   minimum: MinimumHold,
 ): (key: ResourceKey, token: bigint) => ListedLease | undefined {
   const indexes = new Map<Resource, ReadonlyMap<string, LeaseRequest>>();
-  const indexOf = (resource: Resource): ReadonlyMap<string, LeaseRequest> => {
-    const index =
-      indexes.get(resource) ??
-      new Map(resource.holders.flatMap((each) => each.keys.map((key) => [`${key} ${each.lease?.token}`, each])));
-    indexes.set(resource, index);
-    return index;
-  };
+  const makeIndex = ({ holders }: Resource): ReadonlyMap<string, LeaseRequest> =>
+    new Map(holders.flatMap((each) => each.keys.map((key) => [`${key} ${each.lease?.token}`, each])));
   return (key, token) => {
     const resource = ctx.resources.at(key);
-    const holder = resource && indexOf(resource).get(`${key} ${token}`);
+    const holder = resource && indexes.getOrInsertComputed(resource, makeIndex).get(`${key} ${token}`);
     if (resource && holder?.lease) return listed(holder, holder.lease, resource, ctx.nowMs(), storedSlot(key));
     // Without a holder, the lease may have ended while its minimum hold keeps the resource taken.
     const [kept] = minimum.keptFrom(key);

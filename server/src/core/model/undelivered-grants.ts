@@ -11,14 +11,10 @@ import type { StoredLease } from '../ports/index.js';
 export class UndeliveredGrants {
   readonly found: { readonly requestId: RequestId; readonly lease: StoredLease }[] = [];
   /** All records of a multi-resource lease share one hash. */
-  readonly #stored = new Map<Hash, StoredLease[]>();
+  readonly #stored: Map<Hash, StoredLease[]>;
 
   constructor(leases: readonly StoredLease[] = []) {
-    for (const lease of leases) {
-      const records = this.#stored.get(lease.hash);
-      if (records === undefined) this.#stored.set(lease.hash, [lease]);
-      else records.push(lease);
-    }
+    this.#stored = Map.groupBy(leases, ({ hash }) => hash);
   }
 
   /** Adds the records of an entry to `found`, if it is the first to name them and its request is unanswered. */

@@ -205,8 +205,7 @@ class SlotScans {
     const { resource, use, waitMs } = request;
     const { random, store } = this.ctx.ports;
     const id = `${use.of} ${resource.key}`;
-    const callbacks = this.#inFlight.get(id) ?? [];
-    this.#inFlight.set(id, callbacks);
+    const callbacks = this.#inFlight.getOrInsert(id, []);
     resource.beginCall(request);
     callbacks.push((answer, retryAtMs) => {
       resource.endCall(request);

@@ -61,14 +61,12 @@ export class HolderChecks {
   }
 
   #checkOf(resource: Resource): Check {
-    const check = this.#checks.get(resource) ?? {
+    return this.#checks.getOrInsertComputed(resource, () => ({
       readAtMs: Number.NEGATIVE_INFINITY,
       holders: 0,
       isReading: false,
       reread: new Deadline(resource, () => this.read(resource)),
-    };
-    this.#checks.set(resource, check);
-    return check;
+    }));
   }
 
   /** Remembers the first holder, so that denials and queue positions can name it. */

@@ -41,7 +41,7 @@ function unaryClients(keys: Iterable<KeyOwner>): ReadonlyMap<SessionId, ListedSe
   const clients = new Map<string, ListedSession & { leases: number; waiters: number }>();
   for (const { clientName, id, identity, namespace, request } of keys) {
     const name = `${namespace}\0${identity}\0${clientName}`;
-    const client = clients.get(name) ?? {
+    const client = clients.getOrInsertComputed(name, () => ({
       id,
       clientName,
       identity,
@@ -50,8 +50,7 @@ function unaryClients(keys: Iterable<KeyOwner>): ReadonlyMap<SessionId, ListedSe
       silentMs: 0,
       leases: 0,
       waiters: 0,
-    };
-    clients.set(name, client);
+    }));
     if (request.state === 'held') client.leases += 1;
     else if (isWaitingHere(request)) client.waiters += 1;
   }

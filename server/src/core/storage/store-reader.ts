@@ -17,9 +17,7 @@ export class StoreReader {
 
   /** The answer comes from a read that starts after this call. */
   read(key: ResourceKey, onAnswer: OnAnswer): void {
-    const listeners = this.#queued.get(key) ?? [];
-    listeners.push(onAnswer);
-    this.#queued.set(key, listeners);
+    this.#queued.getOrInsert(key, []).push(onAnswer);
     this.#schedule();
   }
 

@@ -52,8 +52,7 @@ class CallGroups {
   ) {}
 
   add(key: string, call: YieldCall): () => void {
-    const group = this.#groups.get(key) ?? { calls: new Set() };
-    this.#groups.set(key, group);
+    const group = this.#groups.getOrInsertComputed(key, () => ({ calls: new Set() }));
     group.calls.add(call);
     this.#schedule(group);
     return () => {

@@ -58,8 +58,8 @@ function outage(problem: string, remedy: string): Symptom {
 
 /** Gives each remedy once, and names its nodes unless all need the same. */
 function joinRemedies(symptoms: readonly Symptom[]): string {
-  const nodesOf = new Map<string, readonly string[]>();
-  for (const { remedy, subject } of symptoms) nodesOf.set(remedy, [...(nodesOf.get(remedy) ?? []), subject]);
+  const nodesOf = new Map<string, string[]>();
+  for (const { remedy, subject } of symptoms) nodesOf.getOrInsert(remedy, []).push(subject);
   const parts = [...nodesOf].map(([remedy, ids]) => (nodesOf.size === 1 ? remedy : `${ids.join(', ')}: ${remedy}`));
   return parts.join('; ') || SEE_OUTAGES;
 }

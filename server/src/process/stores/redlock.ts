@@ -83,11 +83,8 @@ function startCheck(
   onRefusal: StoreContext['onRefusal'],
 ): { readonly checked: Promise<void>; observe(event: MembershipEvent): void } {
   let isOver = acceptsReplica || group !== undefined || nodes.length > 1;
-  let onChecked = (): void => undefined;
-  const checked = new Promise<void>((resolve) => {
-    onChecked = resolve;
-    if (isOver) resolve();
-  });
+  const { promise: checked, resolve: onChecked } = Promise.withResolvers<void>();
+  if (isOver) onChecked();
   const refuseIfNew = async (): Promise<void> => {
     const { examineNodes } = await import('../../store/redlock/open-redlock-store.js');
     const { replicated } = await examineNodes(options, options.maxTtlMs);

@@ -24,8 +24,7 @@ export function paceNewCalls(server: Server, clock: Pick<Clock, 'atTurnEnd'>): v
     const { session } = stream;
     if (session === undefined) return;
     dropLongTimeout(headers);
-    const calls = byConnection.get(session) ?? new NewCalls(rounds);
-    byConnection.set(session, calls);
+    const calls = byConnection.getOrInsertComputed(session, () => new NewCalls(rounds));
     calls.add(stream, () => receive(interceptors, stream, headers));
   };
 }

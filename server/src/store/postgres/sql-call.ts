@@ -91,13 +91,11 @@ function textOf(name: string, values: readonly string[], { grouping, where, lead
 
 /** Names a statement, so that direct connections prepare it once. */
 export function statementOf(name: string, make: () => string): Statement {
-  const known = statements.get(name);
-  if (known !== undefined) return known;
-  const text = make();
-  // Include a hash in the name, because the text differs between server versions.
-  const statement = { text, plan: `${name} ${createHash('sha256').update(text).digest('hex').slice(0, 16)}` };
-  statements.set(name, statement);
-  return statement;
+  return statements.getOrInsertComputed(name, () => {
+    const text = make();
+    // Include a hash in the name, because the text differs between server versions.
+    return { text, plan: `${name} ${createHash('sha256').update(text).digest('hex').slice(0, 16)}` };
+  });
 }
 
 const statements = new Map<string, Statement>();

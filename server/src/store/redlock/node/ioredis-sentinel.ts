@@ -35,10 +35,8 @@ export class IoredisSentinel implements Sentinel {
   }
 
   #connect(): Connection {
-    let settle: (fault: Promise<NodeFault | undefined> | NodeFault) => void;
-    this.#ready = new Promise((resolve) => {
-      settle = resolve;
-    });
+    const { promise, resolve: settle } = Promise.withResolvers<NodeFault | undefined>();
+    this.#ready = promise;
     const connection: Connection = new Connection(this.endpoint, {
       opened: () => settle(connection.logIn()),
       closed: (fault) => {

@@ -91,9 +91,8 @@ export function confirmationOf(
   // Two listed addresses may lead to one Sentinel, which must count once.
   const idsByTerm = new Map<string, Set<string>>();
   for (const { primary, sentinelId, untilMs } of fitting) {
-    const ids = (idsByTerm.get(primary.term) ?? new Set()).add(sentinelId);
+    const ids = idsByTerm.getOrInsertComputed(primary.term, () => new Set()).add(sentinelId);
     if (2 * ids.size > opinions.length) return { primary, untilMs };
-    idsByTerm.set(primary.term, ids);
   }
   return undefined;
 }

@@ -59,10 +59,7 @@ export class LockReader {
     const pending = queue.get(resource);
     if (pending !== undefined) return pending.result;
     if (queue.size >= MAX_PENDING_KEYS) return Promise.resolve(OVERLOADED);
-    let resolve: PendingRead['resolve'] = () => undefined;
-    const result = new Promise<Reading>((settle) => {
-      resolve = settle;
-    });
+    const { promise: result, resolve } = Promise.withResolvers<Reading>();
     queue.set(resource, { result, resolve });
     if (!this.#draining) void this.#drain();
     return result;

@@ -25,8 +25,7 @@ export class QuarantineTimers {
   /** Notes that a node stores the record, and that its leases expire within `longestLeaseMs`. */
   held(record: ClusterRecord, id: NodeId, longestLeaseMs: number, receivedMs: number): void {
     for (const key of keysOf(record)) {
-      const wait = this.#waits.get(key) ?? { holders: new Set(), longestMs: 0, endMs: undefined };
-      this.#waits.set(key, wait);
+      const wait = this.#waits.getOrInsertComputed(key, () => ({ holders: new Set(), longestMs: 0, endMs: undefined }));
       if (wait.endMs !== undefined) continue;
       wait.holders.add(id);
       wait.longestMs = Math.max(wait.longestMs, longestLeaseMs);
