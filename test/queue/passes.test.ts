@@ -1,10 +1,9 @@
 import { execFileSync } from 'node:child_process';
-import { mkdirSync, mkdtempSync, rmSync, utimesSync, writeFileSync } from 'node:fs';
+import { globSync, mkdirSync, mkdtempSync, readFileSync, rmSync, utimesSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { expect } from 'chai';
-import { MUTANTS } from '../robustness/mutants/catalog/all.js';
-import { testFilesOf } from '../robustness/mutants/mutant.js';
+import { ROOT } from '#support/project-root.js';
 import { Inputs } from './inputs.js';
 import { SUITES } from './lists.js';
 import { whyNotPassed } from './passes.js';
@@ -71,7 +70,16 @@ describe('the inputs of the suites', () => {
   });
 
   it('include the test of every mutant', () => {
-    expect(MUTANTS.flatMap(testFilesOf).filter((file) => !inputs.get('mutants')?.has(file))).to.deep.equal([]);
+    const read = (path: string) => readFileSync(join(ROOT, path), 'utf8');
+    const find = (pattern: string) => globSync(pattern, { cwd: ROOT, exclude: ['**/node_modules'] });
+    const catalog = find('test/robustness/mutants/catalog/*.ts').map(read).join('');
+    // A mutant quotes the path of a file, or the title of one of its tests.
+    const titles = (path: string) => read(path).match(/(?<=\bit\()(['"`]).*\1(?=,)/g) ?? [];
+    const named = find('test/**/*.test.ts').filter((path) =>
+      [path, ...titles(path)].some((text) => catalog.includes(text)),
+    );
+    expect(named).to.have.length.above(50);
+    expect(named.filter((path) => !inputs.get('mutants')?.has(path))).to.deep.equal([]);
   });
 });
 
