@@ -20,7 +20,7 @@ const CRASH = /^(?:crash at [^:]*: |Uncaught )?(?:Type|Range)Error\b/;
 /** Mocha's timeout, or that of `within` or `eventually`. */
 const TIMEOUT = /\bTimeout of \d+ms exceeded|: not within [\d.]+ ms/;
 
-/** The timeout for the tests of all mutants together. */
+/** The timeout for the tests of a group of mutants together. */
 const BASELINE_MS = 1_800_000;
 
 const failed = (why: string): Verdict => ({ kind: 'failed', why });
@@ -51,13 +51,13 @@ export function verdictOf({ edits, test, tests, hangs }: Mutant, run: MochaRun):
 /** Runs the mutants' tests on the unmodified source. Returns one line per problem. */
 export async function testBaseline(all: readonly Mutant[]): Promise<readonly string[]> {
   const mutants = all.filter((mutant) => checkMutant(mutant) === undefined);
-  // A mutant that names no test selects every test, which must not extend to the files of the others.
-  const groups = [mutants.filter(({ test }) => test !== undefined), mutants.filter(({ test }) => test === undefined)];
-  return (await twoAtATime(groups, testGroup)).flat();
+  // A mutant that names no test selects every test, which must not extend to the files of the others. The rest are
+  // grouped by their first folder below `test`, so that both cores have work.
+  const groups = Map.groupBy(mutants, (mutant) => mutant.test && testFiles([mutant])[0]?.split('/', 1)[0]);
+  return (await twoAtATime([...groups.values()], testGroup)).flat();
 }
 
 async function testGroup(mutants: readonly Mutant[]): Promise<readonly string[]> {
-  if (mutants.length === 0) return [];
   const run = await runMocha(testFiles(mutants), titlePattern(mutants), [], BASELINE_MS);
   if (run.kind === 'broken') return [run.why];
   const unseen = mutants.filter(({ test }) => test !== undefined && !run.passed.some((title) => title.endsWith(test)));
