@@ -133,8 +133,6 @@ coverage: $(INSTALLED) ### measure the line coverage of the unit, wire and contr
 	@$(BIN)/c8 --all --include '{client,server,testing}/src/**/*.ts' --reporter text-summary --reporter lcov \
 	  --reports-dir build/coverage $(MAKE) --no-print-directory test TESTS='$(or $(TESTS),unit/**/*.test.ts stores/**/*.test.ts)'
 
-# A few of the named tests use an earlier release.
-mutants: export ALL_RELEASES := $(if $(MUTANTS),$(ALL_RELEASES),1)
 mutants: $(INSTALLED) ### remove one safety check at a time and require a test to fail; MUTANTS='ballot-script …' selects
 	@scripts/build && scripts/releases/build-releases
 	@cd test && exec node --import tsx --conditions @holdfast/source robustness/mutants/main.ts $(MUTANTS)
