@@ -110,22 +110,33 @@ export function readPermissions(path: string, content: Buffer): Permissions {
 export function narrowPermissions(previous: Permissions, content: Buffer): Permissions {
   const { valid, invalid, seemsComplete } = parseLines('', content, parseLine);
   if (!seemsComplete) return previous;
-  const written = new Permissions(valid.flat().filter((entry) => 'verbs' in entry));
+  const written = valid.flat().filter((entry) => 'verbs' in entry);
+  const [partWritten, partInForce] = [grantedBy(written), grantedBy(previous.rules)];
   const doubtful = new Set(invalid.map((text) => unescapeLeniently(text.replace(/\s.*/s, ''))));
-  const kept = previous.rules.flatMap((rule) =>
-    doubtful.has(rule.identity ?? EVERYTHING) ? rule : grantedPart(rule, written),
-  );
+  const kept = previous.rules.flatMap((rule) => (doubtful.has(rule.identity ?? EVERYTHING) ? rule : partWritten(rule)));
   // A rule that the edit has made narrower applies in its new form.
-  const rules = [...kept, ...written.rules.flatMap((rule) => grantedPart(rule, previous))];
+  const rules = [...kept, ...written.flatMap(partInForce)];
   return new Permissions([...new Map(rules.map((rule) => [formatRule(rule), rule])).values()], previous.limits);
 }
 
-/** Reduces a rule to the verbs that `permissions` grants on all its names. No identity has the empty name. */
-function grantedPart(rule: Rule, permissions: Permissions): readonly Rule[] {
-  const covers = (outer: Rule): boolean =>
-    isInRange(outer, rule.namespace ?? '', rule.name) && (outer.isPrefix || !rule.isPrefix);
-  const verbs = [...rule.verbs].filter((verb) => permissions.rulesFor(rule.identity ?? '', verb).some(covers));
-  return verbs.length === 0 ? [] : [{ ...rule, verbs: new Set(verbs) }];
+/**
+ * Returns a function that reduces a rule to the verbs that `rules` grant on all its names. It looks up each prefix of
+ * the name, because a comparison with every rule would stop the server for seconds if a file has thousands.
+ */
+function grantedBy(rules: readonly Rule[]): (rule: Rule) => readonly Rule[] {
+  const scopeOf = (identity?: string, namespace?: string): string => JSON.stringify([identity, namespace]);
+  const byName = Map.groupBy(rules, ({ identity, name, namespace }) => scopeOf(identity, namespace) + name);
+  return (rule) => {
+    const { identity, isPrefix, name, namespace } = rule;
+    const prefixes = Array.from({ length: name.length + 1 }, (_, end) => name.slice(0, end));
+    const keysIn = (scope: string): readonly string[] => prefixes.map((prefix) => scope + prefix);
+    const outer = [identity, undefined]
+      .flatMap((who) => [scopeOf(who), ...keysIn(scopeOf(who, namespace))])
+      .flatMap((key) => byName.get(key) ?? NO_RULES)
+      .filter((each) => each.isPrefix || (!isPrefix && each.name === name));
+    const verbs = [...rule.verbs].filter((verb) => outer.some((each) => each.verbs.has(verb)));
+    return verbs.length === 0 ? [] : [{ ...rule, verbs: new Set(verbs) }];
+  };
 }
 
 function parseLine(text: string): readonly (Rule | LimitRule)[] {

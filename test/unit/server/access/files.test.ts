@@ -4,7 +4,13 @@ import { join } from 'node:path';
 import { expect } from 'chai';
 import { CertificateAuthority, type Issued } from '#support/certificate-authority.js';
 import { type Certificates, certificatePaths, readCertificates } from '../../../../server/src/access/certificates.js';
-import { formatRule, narrowPermissions, readPermissions } from '../../../../server/src/access/permissions.js';
+import {
+  formatRule,
+  narrowPermissions,
+  Permissions,
+  type Rule,
+  readPermissions,
+} from '../../../../server/src/access/permissions.js';
 import { makeToken, narrowTokens, readTokens, tokenHash } from '../../../../server/src/access/tokens.js';
 import { WatchedFiles } from '../../../../server/src/access/watched-files.js';
 
@@ -257,6 +263,19 @@ describe('An invalid file of permissions', () => {
   ] as const) {
     it(what, () => expect(narrow(before, after).rules.map(formatRule).join('\n')).to.equal(rules));
   }
+
+  it('is compared with the previous rules in a few steps for each', () => {
+    const count = 200;
+    const text = Array.from({ length: count }, (_, tenant) => `a acquire n/${tenant}/*\n`).join('');
+    let reads = 0;
+    const get = (rule: Rule, field: keyof Rule) => {
+      reads += 1;
+      return rule[field];
+    };
+    const previous = readPermissions('', Buffer.from(text)).rules.map((rule) => new Proxy(rule, { get }));
+    expect(narrowPermissions(new Permissions(previous), Buffer.from(`${text}typo\n`)).rules).to.have.length(count);
+    expect(reads).to.be.within(count, 50 * count);
+  });
 
   it('changes no limit', () => {
     const permissions = narrow('a acquire *\na limit leases=5', 'a acquire *\na limit waiters=1\ntypo\n');
