@@ -2,7 +2,7 @@
 // usage: node scripts/generators/generate-openapi.mjs
 import { execFileSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
-import { cpSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { cpSync, mkdtempDisposableSync, readFileSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 
@@ -68,7 +68,9 @@ function withPaths(proto) {
 }
 
 /** Returns one description for each service. */
-function generate(work) {
+function generate() {
+  using folder = mkdtempDisposableSync(join(tmpdir(), 'holdfast-openapi-'));
+  const work = folder.path;
   cpSync(join(ROOT, 'proto/holdfast'), join(work, 'holdfast'), { recursive: true });
   cpSync(join(ROOT, 'third_party/google'), join(work, 'google'), { recursive: true });
   const imports = ['google/api/annotations.proto', 'google/api/http.proto'];
@@ -82,47 +84,42 @@ function generate(work) {
   return FILES.map((file) => JSON.parse(readFileSync(join(work, `${file}.openapi.json`), 'utf8')));
 }
 
-const work = mkdtempSync(join(tmpdir(), 'holdfast-openapi-'));
-try {
-  const parts = generate(work);
-  const paths = Object.assign({}, ...parts.map((part) => part.paths));
-  const schemas = Object.assign({}, ...parts.map((part) => part.components.schemas));
-  for (const [path, { post }] of Object.entries(paths)) {
-    // The generator puts requests inline, for which client generators would make up names.
-    const request = `holdfast.v1.${path.split('/').at(-1)}Request`;
-    const body = post.requestBody.content['application/json'];
-    schemas[request] ??= body.schema;
-    body.schema = { $ref: `#/components/schemas/${request}` };
-    post.operationId = post.operationId.replace(/^\w+_/, '');
-    const content = { 'application/json': { schema: { $ref: '#/components/schemas/Error' } } };
-    post.responses.default = { description: 'The call failed.', content };
-  }
-  // Java clients reject every value that fits several branches of a `oneOf`. Its fields are in `properties` too.
-  for (const schema of Object.values(schemas)) delete schema.oneOf;
-  for (const [name, fields] of Object.entries(REQUIRED)) schemas[`holdfast.v1.${name}`].required = fields;
-  const description = {
-    openapi: parts[0].openapi,
-    info: {
-      title: 'Holdfast HTTP API',
-      // As a parameter, the header would change the signature of every generated method.
-      description: 'Every call accepts a deadline in the header `Connect-Timeout-Ms`. Nothing is granted after it.',
-      version: 'v1',
-      license: { name: 'Apache-2.0', identifier: 'Apache-2.0' },
-      'x-descriptor-sha256': createHash('sha256')
-        .update(readFileSync(join(ROOT, 'proto/gen/holdfast.binpb')))
-        .digest('hex'),
-    },
-    // Only a server with tokens requires one.
-    security: [{}, { accessToken: [] }],
-    tags: parts.flatMap((part) => part.tags),
-    paths,
-    components: {
-      securitySchemes: { accessToken: { type: 'http', scheme: 'bearer' } },
-      schemas: { ...schemas, Error: ERROR, ErrorDetail: ERROR_DETAIL },
-    },
-  };
-  const text = JSON.stringify(description, undefined, 2).replace(/(?<="|schemas\/)holdfast\.v1\.(?=[\w.]+")/g, '');
-  writeFileSync(join(ROOT, 'proto/openapi.json'), `${text}\n`);
-} finally {
-  rmSync(work, { recursive: true });
+const parts = generate();
+const paths = Object.assign({}, ...parts.map((part) => part.paths));
+const schemas = Object.assign({}, ...parts.map((part) => part.components.schemas));
+for (const [path, { post }] of Object.entries(paths)) {
+  // The generator puts requests inline, for which client generators would make up names.
+  const request = `holdfast.v1.${path.split('/').at(-1)}Request`;
+  const body = post.requestBody.content['application/json'];
+  schemas[request] ??= body.schema;
+  body.schema = { $ref: `#/components/schemas/${request}` };
+  post.operationId = post.operationId.replace(/^\w+_/, '');
+  const content = { 'application/json': { schema: { $ref: '#/components/schemas/Error' } } };
+  post.responses.default = { description: 'The call failed.', content };
 }
+// Java clients reject every value that fits several branches of a `oneOf`. Its fields are in `properties` too.
+for (const schema of Object.values(schemas)) delete schema.oneOf;
+for (const [name, fields] of Object.entries(REQUIRED)) schemas[`holdfast.v1.${name}`].required = fields;
+const description = {
+  openapi: parts[0].openapi,
+  info: {
+    title: 'Holdfast HTTP API',
+    // As a parameter, the header would change the signature of every generated method.
+    description: 'Every call accepts a deadline in the header `Connect-Timeout-Ms`. Nothing is granted after it.',
+    version: 'v1',
+    license: { name: 'Apache-2.0', identifier: 'Apache-2.0' },
+    'x-descriptor-sha256': createHash('sha256')
+      .update(readFileSync(join(ROOT, 'proto/gen/holdfast.binpb')))
+      .digest('hex'),
+  },
+  // Only a server with tokens requires one.
+  security: [{}, { accessToken: [] }],
+  tags: parts.flatMap((part) => part.tags),
+  paths,
+  components: {
+    securitySchemes: { accessToken: { type: 'http', scheme: 'bearer' } },
+    schemas: { ...schemas, Error: ERROR, ErrorDetail: ERROR_DETAIL },
+  },
+};
+const text = JSON.stringify(description, undefined, 2).replace(/(?<="|schemas\/)holdfast\.v1\.(?=[\w.]+")/g, '');
+writeFileSync(join(ROOT, 'proto/openapi.json'), `${text}\n`);

@@ -21,29 +21,26 @@ function nodeLicence() {
 }
 
 const readJson = (path) => JSON.parse(fs.readFileSync(path, 'utf8'));
-const work = fs.mkdtempSync(join(tmpdir(), 'holdfast-executable-'));
-try {
-  const [main, config, output] = ['main.cjs', 'sea.json', 'holdfast'].map((name) => join(work, name));
-  const licences = await bundleCli('main.js', main);
-  // NODE_OPTIONS is meant for the command that `holdfast` runs.
-  const settings = {
-    main,
-    output,
-    executable: runtime,
-    disableExperimentalSEAWarning: true,
-    execArgvExtension: 'none',
-  };
-  fs.writeFileSync(config, JSON.stringify(settings));
-  execFileSync(process.execPath, ['--build-sea', config], { stdio: ['ignore', 'ignore', 'pipe'] });
+using folder = fs.mkdtempDisposableSync(join(tmpdir(), 'holdfast-executable-'));
+const work = folder.path;
+const [main, config, output] = ['main.cjs', 'sea.json', 'holdfast'].map((name) => join(work, name));
+const licences = await bundleCli('main.js', main);
+// NODE_OPTIONS is meant for the command that `holdfast` runs.
+const settings = {
+  main,
+  output,
+  executable: runtime,
+  disableExperimentalSEAWarning: true,
+  execArgvExtension: 'none',
+};
+fs.writeFileSync(config, JSON.stringify(settings));
+execFileSync(process.execPath, ['--build-sea', config], { stdio: ['ignore', 'ignore', 'pipe'] });
 
-  fs.copyFileSync(join(ROOT, 'LICENSE'), join(work, 'LICENSE'));
-  fs.writeFileSync(join(work, 'THIRD-PARTY-LICENSES'), [nodeLicence(), ...licences].join('\n'));
-  const archive = resolve(
-    folderArgument,
-    `holdfast-${readJson(join(ROOT, 'package.json')).version}-linux-${architecture}.tar.gz`,
-  );
-  const files = ['holdfast', 'LICENSE', 'THIRD-PARTY-LICENSES'];
-  execFileSync('tar', ['--create', '--gzip', '--owner=0', '--group=0', '--file', archive, ...files], { cwd: work });
-} finally {
-  fs.rmSync(work, { recursive: true });
-}
+fs.copyFileSync(join(ROOT, 'LICENSE'), join(work, 'LICENSE'));
+fs.writeFileSync(join(work, 'THIRD-PARTY-LICENSES'), [nodeLicence(), ...licences].join('\n'));
+const archive = resolve(
+  folderArgument,
+  `holdfast-${readJson(join(ROOT, 'package.json')).version}-linux-${architecture}.tar.gz`,
+);
+const files = ['holdfast', 'LICENSE', 'THIRD-PARTY-LICENSES'];
+execFileSync('tar', ['--create', '--gzip', '--owner=0', '--group=0', '--file', archive, ...files], { cwd: work });

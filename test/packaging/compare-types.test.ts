@@ -1,5 +1,5 @@
 import { spawnSync } from 'node:child_process';
-import { mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import { mkdirSync, mkdtempDisposableSync, symlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect } from 'chai';
@@ -50,30 +50,27 @@ const BREAKING: Readonly<Record<string, Change>> = {
 
 describe('the comparison of client types with a release', () => {
   it('reports each breaking change in any entry point, and no compatible one', async () => {
-    const folder = mkdtempSync(join(tmpdir(), 'holdfast-types-'));
-    try {
-      const changes = Object.entries({ ...COMPATIBLE, ...BREAKING });
-      for (const [name, [from, to]] of changes) {
-        for (const [version, text] of [
-          ['before', RELEASED],
-          ['now', RELEASED.replace(from, to)],
-        ] as const) {
-          mkdirSync(join(folder, version, name), { recursive: true });
-          writeFileSync(join(folder, version, name, 'types.d.ts'), text);
-          writeFileSync(join(folder, version, name, 'index.d.ts'), `export { ${EXPORTS} } from './types.js';\n`);
-        }
+    using temporary = mkdtempDisposableSync(join(tmpdir(), 'holdfast-types-'));
+    const folder = temporary.path;
+    const changes = Object.entries({ ...COMPATIBLE, ...BREAKING });
+    for (const [name, [from, to]] of changes) {
+      for (const [version, text] of [
+        ['before', RELEASED],
+        ['now', RELEASED.replace(from, to)],
+      ] as const) {
+        mkdirSync(join(folder, version, name), { recursive: true });
+        writeFileSync(join(folder, version, name, 'types.d.ts'), text);
+        writeFileSync(join(folder, version, name, 'index.d.ts'), `export { ${EXPORTS} } from './types.js';\n`);
       }
-      const manifest = join(folder, 'manifest.json');
-      const exports = changes.map(([name]) => [`./${name}`, { require: { types: `./dist/${name}/index.d.ts` } }]);
-      writeFileSync(manifest, JSON.stringify({ exports: Object.fromEntries(exports) }));
-      writeFileSync(join(folder, 'breaks.txt'), '');
-      symlinkSync(join(ROOT, 'node_modules'), join(folder, 'node_modules'));
-      await runNode('--import', 'tsx', 'scripts/checks/compare-types.ts', folder, manifest, manifest);
-      const { stdout } = spawnSync(join(ROOT, 'node_modules/.bin/tsc'), ['-p', '.'], { cwd: folder, encoding: 'utf8' });
-      const reported = new Set([...stdout.matchAll(/^(\S+?)(?:-index\.ts)?\(/gm)].map(([, name]) => name));
-      expect([...reported], stdout).to.have.members(Object.keys(BREAKING));
-    } finally {
-      rmSync(folder, { recursive: true });
     }
+    const manifest = join(folder, 'manifest.json');
+    const exports = changes.map(([name]) => [`./${name}`, { require: { types: `./dist/${name}/index.d.ts` } }]);
+    writeFileSync(manifest, JSON.stringify({ exports: Object.fromEntries(exports) }));
+    writeFileSync(join(folder, 'breaks.txt'), '');
+    symlinkSync(join(ROOT, 'node_modules'), join(folder, 'node_modules'));
+    await runNode('--import', 'tsx', 'scripts/checks/compare-types.ts', folder, manifest, manifest);
+    const { stdout } = spawnSync(join(ROOT, 'node_modules/.bin/tsc'), ['-p', '.'], { cwd: folder, encoding: 'utf8' });
+    const reported = new Set([...stdout.matchAll(/^(\S+?)(?:-index\.ts)?\(/gm)].map(([, name]) => name));
+    expect([...reported], stdout).to.have.members(Object.keys(BREAKING));
   });
 });
