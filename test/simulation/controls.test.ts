@@ -1,5 +1,5 @@
 import { expect } from 'chai';
-import type { ScriptRule } from '#support/redlock/script-context.js';
+import type { ScriptRule } from '#support/redlock/script-rules.js';
 import { simulateEmbedded } from './embedded-system.js';
 import type { Outcome } from './outcome.js';
 import type { RedlockScenario } from './redlock/redlock-scenario.js';
@@ -32,6 +32,12 @@ const CONTROLS: readonly Control[] = [
     without: 'the comparison of ballots',
     ...over({ without: ['ballots'] }, 'slowServer', 'duplicate'),
     breaks: /^(S1|S2|I4)/,
+    withinSeeds: 100,
+  },
+  {
+    without: 'the window of tokens',
+    ...over({ without: ['window'] }, 'slowServer', 'duplicate', 'pauseRedis'),
+    breaks: /^S2/,
     withinSeeds: 100,
   },
   {

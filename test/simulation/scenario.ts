@@ -33,7 +33,7 @@ export interface Scenario {
 export interface Sabotage<Rule = string, C extends Scenario = Scenario> {
   /** Treats a broken stream as a Close, which frees leases that their holder has not released. */
   readonly closesOnBreak?: boolean;
-  /** Rules to disable in the model of the store. */
+  /** Rules to disable in the store's Lua or SQL. */
   readonly without?: readonly Rule[];
   /** Resources ignore fencing tokens. */
   readonly unfenced?: boolean;

@@ -1,4 +1,4 @@
-import { isShared, sharersIn } from '#support/redlock/model-readers.js';
+import { isShared, sharersIn } from '#support/redlock/lock-values.js';
 import type { ModelRedis } from '#support/redlock/model-redis.js';
 import type { ReleaseEntry } from '../../../server/src/core/ports/index.js';
 import { LockKeys } from '../../../server/src/store/redlock/coordinator/keys.js';

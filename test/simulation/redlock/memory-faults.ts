@@ -1,5 +1,5 @@
 import type { ModelRedis } from '#support/redlock/model-redis.js';
-import { BALLOT_PREFIX, BOOKKEEPING, ballotKey } from '#support/redlock/script-context.js';
+import { ballotKey, kindOf, NODE_KEYS } from '#support/redlock/node-keys.js';
 import type { SeededRandom } from '#support/seeded-random.js';
 import { resourceKey } from '../../../server/src/core/names.js';
 import { LockKeys } from '../../../server/src/store/redlock/coordinator/keys.js';
@@ -83,7 +83,7 @@ export class MemoryFaults {
     const byMs = scenario.ballotMs + random.between(0, FURTHER_MS);
     const leaptUs = new Map(redises.map((redis) => [redis, redis.clockUs + 1_000 * byMs]));
     const hasSeen = (redis: ModelRedis): boolean =>
-      Number(redis.keys.get(BOOKKEEPING.highestUs) ?? 0) >= (leaptUs.get(redis) ?? 0);
+      Number(redis.keys.get(NODE_KEYS.lastGrant) ?? 0) >= (leaptUs.get(redis) ?? 0);
     const begin = (): void => {
       for (const redis of redises) redis.stepClock(byMs);
       this.#steps.push({ atMs: world.nowMs, byMs });
@@ -96,7 +96,7 @@ export class MemoryFaults {
     };
     return activeFaults.during(what, LONGEST_LEAP_MS, begin, () => {
       for (const redis of redises.filter((each) => !hasSeen(each))) {
-        redis.keys.delete(BOOKKEEPING.stamp);
+        redis.keys.delete(NODE_KEYS.membership);
         redis.witness?.forgot();
       }
       for (const redis of redises) redis.stepClock(-byMs);
@@ -142,18 +142,17 @@ export class MemoryFaults {
   #evict(random: SeededRandom): boolean {
     const { scenario, redises, world } = this.cluster;
     const redis = random.pick(redises);
-    const bookkeeping = new Set<string>(Object.values(BOOKKEEPING));
     const youngestMs = scenario.ballotMs - 2.5 * scenario.windowMs;
     const evictable = redis.keys
       .keys()
-      .filter((key) => !bookkeeping.has(key))
-      .filter((key) => !key.startsWith(BALLOT_PREFIX) || redis.keys.expiresInMs(key) < youngestMs)
+      .filter((key) => kindOf(key) !== 'own')
+      .filter((key) => kindOf(key) !== 'ballot' || redis.keys.expiresInMs(key) < youngestMs)
       .filter(() => random.chance(0.5));
     if (evictable.length === 0) return false;
     world.note(redis.id, `evicts ${evictable.length} keys`);
     for (const key of evictable) {
       redis.keys.delete(key);
-      if (!key.startsWith(BALLOT_PREFIX)) this.#evictedMs.set(key.slice(key.lastIndexOf(':') + 1), world.nowMs);
+      if (kindOf(key) === 'lock') this.#evictedMs.set(key.slice(key.lastIndexOf(':') + 1), world.nowMs);
     }
     redis.evictedKeys += evictable.length;
     return true;
@@ -177,6 +176,6 @@ export class MemoryFaults {
     const { redises, world } = this.cluster;
     const redis = random.pick(redises);
     world.note(redis.id, 'loses a part of its bookkeeping');
-    return redis.keys.delete(random.pick([BOOKKEEPING.stamp, BOOKKEEPING.record, BOOKKEEPING.reachability]));
+    return redis.keys.delete(random.pick([NODE_KEYS.membership, NODE_KEYS.record, NODE_KEYS.reachability]));
   }
 }

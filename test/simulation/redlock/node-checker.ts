@@ -1,6 +1,6 @@
-import { findReader, isShared, type ModelReader, maskOf, sharersIn } from '#support/redlock/model-readers.js';
+import { findReader, isShared, maskOf, type StoredReader, sharersIn } from '#support/redlock/lock-values.js';
 import type { ModelRedis, Witness } from '#support/redlock/model-redis.js';
-import { BOOKKEEPING } from '#support/redlock/script-context.js';
+import { NODE_KEYS } from '#support/redlock/node-keys.js';
 import type { CopyStep } from '../../../server/src/store/redlock/coordinator/nodes/copy-steps.js';
 import type {
   BatchOperation,
@@ -26,7 +26,7 @@ import { isReadLock, splitByKey, votesByKey } from './split-by-key.js';
 interface KeyState {
   readonly value: string | undefined;
   readonly expiresInMs: number;
-  readonly others?: readonly ModelReader[];
+  readonly others?: readonly StoredReader[];
 }
 
 /** The history of a key, which survives the node's data loss. */
@@ -121,7 +121,7 @@ export class NodeChecker implements Witness {
     if (input.step !== 'write') return;
     const { copied, keys } = this.redis;
     for (const { key, leases } of input.locks ?? []) {
-      if (keys.has(BOOKKEEPING.record)) this.#report('S1', key, 'let a copy replace a lock while it could vote');
+      if (keys.has(NODE_KEYS.record)) this.#report('S1', key, 'let a copy replace a lock while it could vote');
       for (const { value } of leases) copied.values.add(value);
     }
     if (input.floorUs === undefined) return;
@@ -135,7 +135,7 @@ export class NodeChecker implements Witness {
 
   #noteProposal(key: string, token: NodeToken): void {
     const { proposals } = this.ports.leases;
-    const record = readRecord(this.redis.keys.get(BOOKKEEPING.record) ?? '');
+    const record = readRecord(this.redis.keys.get(NODE_KEYS.record) ?? '');
     const id = `${record?.key} ${key} ${token}`;
     const acceptors = (proposals.get(id) ?? new Set<Memory>()).add(this.#memoryOf(key));
     proposals.set(id, acceptors);
@@ -213,7 +213,7 @@ export class NodeChecker implements Witness {
     const isAlone =
       operation === 'forget' || operation === 'hand_off' || (operation === 'acquire' && !isReadLock(entry));
     if (!isShared(whole.value) || isAlone) return whole;
-    const nowUs = Math.max(this.redis.clockUs, Number(this.redis.keys.get(BOOKKEEPING.highestUs) ?? 0));
+    const nowUs = Math.max(this.redis.clockUs, Number(this.redis.keys.get(NODE_KEYS.lastGrant) ?? 0));
     const sharers = sharersIn(whole.value, nowUs);
     const values = operation === 'release' ? withMasks(valuesOfAny(entry)) : valuesOfAny(entry);
     const own = findReader(sharers, values);
@@ -223,7 +223,7 @@ export class NodeChecker implements Witness {
 
   /** Checks that an operation on one reader leaves the other readers unchanged. */
   #leavesOthers({ entry: { key }, before, after }: Step): void {
-    const endsUs = (sharer: ModelReader): number | undefined =>
+    const endsUs = (sharer: StoredReader): number | undefined =>
       after.others?.find(({ value }) => value === sharer.value)?.endsUs;
     const changed = before.others?.find((sharer) => endsUs(sharer) !== sharer.endsUs);
     if (changed !== undefined) this.#report('S1', key, `changed ${changed.value} with the lease of another one`);

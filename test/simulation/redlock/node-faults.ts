@@ -1,5 +1,5 @@
 import type { ModelRedis } from '#support/redlock/model-redis.js';
-import { BOOKKEEPING } from '#support/redlock/script-context.js';
+import { NODE_KEYS } from '#support/redlock/node-keys.js';
 import type { SeededRandom } from '#support/seeded-random.js';
 import { resourceKey } from '../../../server/src/core/names.js';
 import { quarantineMs } from '../../../server/src/store/redlock/coordinator/settings.js';
@@ -105,7 +105,7 @@ export class NodeFaults {
    * they would lose locks without losing a vote, which Holdfast does not tolerate.
    */
   #leap(redis: ModelRedis): boolean {
-    if (!redis.keys.has(BOOKKEEPING.record)) return false;
+    if (!redis.keys.has(NODE_KEYS.record)) return false;
     this.cluster.world.note(redis.id, 'has its clock leap far ahead and back');
     for (const key of redis.keys.keys()) if (redis.keys.expiresInMs(key) >= 0) redis.keys.delete(key);
     redis.forgotMs = this.cluster.world.nowMs;

@@ -2,10 +2,10 @@ import { SETTINGS } from '#support/core-rig.js';
 import { findLeaks } from '#support/history/leaks.js';
 import { findLeftoverKeys, type KeyLeft } from '#support/history/leftover-keys.js';
 import type { Hold } from '#support/history/types.js';
-import { RETIRED_PREFIX } from '#support/redlock/model-operations.js';
-import { keepsToken, sharersIn } from '#support/redlock/model-readers.js';
+import { keepsToken, sharersIn } from '#support/redlock/lock-values.js';
 import { ModelRedis } from '#support/redlock/model-redis.js';
-import { BALLOT_PREFIX, BOOKKEEPING, type ScriptRule } from '#support/redlock/script-context.js';
+import { kindOf, NODE_KEYS } from '#support/redlock/node-keys.js';
+import type { ScriptRule } from '#support/redlock/script-rules.js';
 import type { SimProcess } from '#support/sim-process.js';
 import { resourceKey } from '../../../server/src/core/names.js';
 import { LockKeys } from '../../../server/src/store/redlock/coordinator/keys.js';
@@ -48,23 +48,21 @@ const BLAME_MS = 1_500;
 /** How long after a suspend a server may still wrongly disqualify a node. */
 const LATE_VERDICT_MS = 5_000;
 
-const OWN_KEYS = new Set<string>(Object.values(BOOKKEEPING));
-
 /** Lists all keys of a node. */
 function keysOf({ id, keys }: ModelRedis): readonly KeyLeft[] {
   return keys.keys().map((key) => {
     const leftMs = keys.expiresInMs(key);
     const expiresInMs = leftMs < 0 ? undefined : leftMs;
-    return { node: id, key: key.replace('\u0000', ''), kind: kindOf(key), expiresInMs };
+    return { node: id, key: key.replaceAll('\0', ' '), kind: leftoverKindOf(key), expiresInMs };
   });
 }
 
-function kindOf(key: string): KeyLeft['kind'] {
-  if (OWN_KEYS.has(key)) return 'own';
+function leftoverKindOf(key: string): KeyLeft['kind'] {
+  const kind = kindOf(key);
   // Each unary permit locks a name of its own, so those ballots are not counted. They must still expire.
-  if (key.startsWith(BALLOT_PREFIX)) return key.includes(' of ') ? 'other' : 'ballot';
-  if (key.startsWith(RETIRED_PREFIX)) return 'retired';
-  return key.startsWith('\u0000') ? 'other' : 'lock';
+  if (kind === 'ballot' && key.includes(' of ')) return 'other';
+  // Without an id after it, this suffix names the index of a read lock.
+  return kind === 'other' && /\0r./s.test(key) ? 'retired' : kind;
 }
 
 /** One to three servers over three or five Redis nodes. */
@@ -193,7 +191,7 @@ class RedlockDeployment implements SimDeployment {
   healthProblems(): readonly Problem[] {
     const windowUs = this.parts.scenario.windowMs * 1_000;
     const setBack = this.#redises.filter(
-      ({ clockUs, keys }) => Number(keys.get(BOOKKEEPING.highestUs) ?? 0) > clockUs + windowUs,
+      ({ clockUs, keys }) => Number(keys.get(NODE_KEYS.lastGrant) ?? 0) > clockUs + windowUs,
     );
     if (this.#redises.length - setBack.length < this.#quorum)
       return [{ guarantee: 'I11', what: 'most nodes refuse grants until their clocks have caught up' }];

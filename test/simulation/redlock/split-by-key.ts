@@ -1,4 +1,4 @@
-import { isShared, withoutMark } from '#support/redlock/model-readers.js';
+import { isShared, withoutMark } from '#support/redlock/lock-values.js';
 import {
   keysOf,
   type LeaseLocks,

@@ -1,6 +1,6 @@
 import type { ModelGroup, ModelSentinel } from '#support/redlock/model-group.js';
 import type { ModelRedis } from '#support/redlock/model-redis.js';
-import { BOOKKEEPING } from '#support/redlock/script-context.js';
+import { NODE_KEYS } from '#support/redlock/node-keys.js';
 import type { SeededRandom } from '#support/seeded-random.js';
 import type { DeploymentParts, FaultKind } from '../deployment.js';
 import { LONGER } from '../redlock/redlock-scenario.js';
@@ -261,9 +261,8 @@ export class GroupFaults {
   #knowsGreatestTtl(redis: ModelRedis): boolean {
     const { group, scenario } = this.cluster;
     group.stall(redis);
-    return (
-      !scenario.isMixed || redis.keys.get(BOOKKEEPING.serverTtls)?.includes(`"${LONGER * scenario.maxTtlMs}"`) === true
-    );
+    const ttls = redis.keys.stored(NODE_KEYS.serverTtls);
+    return !scenario.isMixed || (ttls instanceof Map && ttls.has(String(LONGER * scenario.maxTtlMs)));
   }
 
   /** Kills a Redis, which returns with all its data or none. Its replicas may then copy the empty data. */

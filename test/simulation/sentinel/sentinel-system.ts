@@ -2,7 +2,7 @@ import { SETTINGS } from '#support/core-rig.js';
 import { findLeaks } from '#support/history/leaks.js';
 import { ModelGroup } from '#support/redlock/model-group.js';
 import { redlockSettings } from '#support/redlock/model-settings.js';
-import type { ScriptRule } from '#support/redlock/script-context.js';
+import type { ScriptRule } from '#support/redlock/script-rules.js';
 import type { SeededRandom } from '#support/seeded-random.js';
 import { quarantineMs } from '../../../server/src/store/redlock/coordinator/settings.js';
 import { countsOf, type DeploymentParts, type FaultKind, type Problem, type SimDeployment } from '../deployment.js';

@@ -103,6 +103,13 @@ describe('acquiring at a Redis node', () => {
       expect(await redis.client.get(bookkeeping('now'))).to.equal(String(aheadUs));
     });
 
+    it('keeps a ballot longer by as much as the node’s clock has gone back (S2)', async () => {
+      const backMs = 3_600_000;
+      await redis.client.set(bookkeeping('now'), String(nextToken(backMs)));
+      await rig.vote('acquire', nodeEntry(KEY, lockValue(hashOf('a1'), nextToken(backMs))));
+      expect(await redis.client.pttl(ballotKey(KEY))).to.be.closeTo(SETTINGS.ballotMs + backMs, 60_000);
+    });
+
     it('answers LOW up to the ballot, which stays, and OK above it', async () => {
       const ballot = nextToken();
       await redis.client.set(ballotKey(KEY), String(ballot));

@@ -57,6 +57,17 @@ describe('the control scripts of a Redis node', () => {
     expect(await read('huge')).to.include({ refusal: 'readers' });
   });
 
+  it('refuse a step of a copy under another stamp, or one that another process has stored', async () => {
+    const read = (stamp: string) =>
+      outcomeOf({ kind: 'copy', stamp: stamp as MembershipStamp, input: { step: 'read', keys: ['a'] } });
+    const { stamp } = (await poll('one')).status;
+    expect(await read(stamp)).to.not.have.property('refusal');
+    expect(await read(`record${stamp}`)).to.include({ refusal: 'stamp' });
+    const fromDisk = ` ${nodeTag('one', { ...facts, identity: 'another' })}`;
+    await redis.client.set(bookkeeping('seat'), fromDisk);
+    expect(await read(fromDisk)).to.include({ refusal: 'stamp' });
+  });
+
   it('let one server of one cluster copy to a tag', async () => {
     const { stamp } = (await poll('one')).status;
     const begin = (quarantine: string) =>

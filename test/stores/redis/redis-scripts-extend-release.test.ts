@@ -1,5 +1,14 @@
 import { expect } from 'chai';
-import { ballotKey, hashOf, nextToken, nextValue, nodeEntry, TTL_MS, tokenOf } from '#support/redis-entries.js';
+import {
+  ballotKey,
+  bookkeeping,
+  hashOf,
+  nextToken,
+  nextValue,
+  nodeEntry,
+  TTL_MS,
+  tokenOf,
+} from '#support/redis-entries.js';
 import { NodeRig, SETTINGS } from '#support/redis-node-rig.js';
 import { type RedisServer, startRedis } from '#support/redis-server.js';
 import { anyValueOf, lockValue, sharedValue } from '../../../server/src/store/redlock/coordinator/nodes/redis-node.js';
@@ -190,6 +199,24 @@ describe('operations on an existing lock on a Redis node', () => {
   });
 
   describe('forget', () => {
+    it('keeps a lease that this node has accepted, whatever the limit (S1)', async () => {
+      await rig.vote('acquire', nodeEntry(KEY, nextValue()));
+      expect(await rig.vote('forget', { key: KEY, longerThanMs: 1 })).to.include({ kind: 'kept' });
+    });
+
+    it('only shortens a lease that seems too long because the clock was set back, and leaves readers (S1)', async () => {
+      const backMs = 3_600_000;
+      await redis.client.mset(bookkeeping('now'), nextToken(backMs), bookkeeping('until'), nextToken(backMs + TTL_MS));
+      for (const [value, leftMs] of [
+        [nextValue(), 10 * TTL_MS],
+        ['~\n', backMs],
+      ] as const) {
+        await redis.client.set(KEY, value, 'PX', backMs);
+        expect(await rig.vote('forget', { key: KEY, longerThanMs: 10 * TTL_MS })).to.include({ kind: 'kept', value });
+        expect(await redis.client.pttl(KEY)).to.be.closeTo(leftMs, TTL_MS);
+      }
+    });
+
     it('deletes a lock that outlasts the limit, and one that never expires', async () => {
       await redis.client.set(KEY, 'x', 'PX', 50_000);
       const kept = await rig.vote('forget', { key: KEY, longerThanMs: 60_000 });

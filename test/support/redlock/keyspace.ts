@@ -1,7 +1,10 @@
 const NEVER = Number.POSITIVE_INFINITY;
 
+/** A string, a hash, a set, or the members of a sorted set. */
+export type Stored = string | Map<string, string> | Set<string> | string[];
+
 interface Kept {
-  readonly value: string;
+  readonly value: Stored;
   /** On the node's wall clock. Infinity means no expiry. */
   readonly expiresAtMs: number;
 }
@@ -18,7 +21,13 @@ export class Keyspace {
     this.#wallMs = wallMs;
   }
 
+  /** Returns a string, or `undefined` if the key is absent or has another type. */
   get(key: string): string | undefined {
+    const value = this.stored(key);
+    return typeof value === 'string' ? value : undefined;
+  }
+
+  stored(key: string): Stored | undefined {
     return this.#live(key)?.value;
   }
 
@@ -33,23 +42,14 @@ export class Keyspace {
     return kept.expiresAtMs === NEVER ? -1 : kept.expiresAtMs - this.#nowMs();
   }
 
-  set(key: string, value: string, expiresInMs?: number): void {
+  set(key: string, value: Stored, expiresInMs?: number): void {
     const expiresAtMs = expiresInMs === undefined ? NEVER : this.#nowMs() + Math.ceil(expiresInMs);
     this.#kept.set(key, { value, expiresAtMs });
   }
 
-  /** Raises the expiry to `expiresInMs` from now. Never lowers it. */
-  raise(key: string, expiresInMs: number): void {
-    const kept = this.#live(key);
-    if (kept === undefined || kept.expiresAtMs === NEVER) return;
-    const expiresAtMs = Math.max(kept.expiresAtMs, this.#nowMs() + Math.ceil(expiresInMs));
-    this.#kept.set(key, { value: kept.value, expiresAtMs });
-  }
-
-  /** Replaces the value and keeps the expiry. */
-  replace(key: string, value: string): void {
-    const kept = this.#live(key);
-    if (kept !== undefined) this.#kept.set(key, { value, expiresAtMs: kept.expiresAtMs });
+  /** Sets the value and keeps any expiry. */
+  replace(key: string, value: Stored): void {
+    this.#kept.set(key, { value, expiresAtMs: this.#live(key)?.expiresAtMs ?? NEVER });
   }
 
   delete(key: string): boolean {
@@ -65,7 +65,8 @@ export class Keyspace {
   /** Replaces all keys by those of a primary. Expiries are replicated as times, not as durations. */
   copyFrom(primary: Keyspace): void {
     this.#kept.clear();
-    for (const [key, kept] of primary.#kept) this.#kept.set(key, kept);
+    for (const [key, kept] of primary.#kept)
+      this.#kept.set(key, typeof kept.value === 'string' ? kept : structuredClone(kept));
   }
 
   /** Visible keys, oldest first. */

@@ -11,13 +11,15 @@ import type {
   RedisNode,
 } from '../../../server/src/store/redlock/coordinator/nodes/redis-node.js';
 import type { RedlockSettings } from '../../../server/src/store/redlock/coordinator/settings.js';
-import { runControlCommand } from './model-control.js';
-import { runBatch } from './model-operations.js';
+import { MESSAGE } from '../../../server/src/store/redlock/node/hints.js';
 import type { ModelConnection, ModelRedis } from './model-redis.js';
-import type { ScriptContext } from './script-context.js';
+import { NODE_KEYS } from './node-keys.js';
+import { NodeScripts } from './node-scripts.js';
 
 /** The reconnect delay. */
 const RETRY_MS = 100;
+/** The prefix of the hint that a lock with waiters was released. */
+const RELEASED = 'r';
 
 /** The scripts that write nothing, which a Redis still runs while it cannot persist. */
 const READS: ReadonlySet<BatchOperation | ControlCommand['kind']> = new Set(['pulse', 'census', 'read', 'scan']);
@@ -57,7 +59,7 @@ interface Connection {
 
 /**
  * A `RedisNode` that connects a server to a model Redis in virtual time. Requests and replies are delayed but stay in
- * order on a connection, and each call runs atomically.
+ * order on a connection, and each call runs one of the store's Lua scripts.
  */
 export class ModelNode implements RedisNode, ModelConnection {
   /** The request and reply latencies, sampled per message. */
@@ -70,9 +72,9 @@ export class ModelNode implements RedisNode, ModelConnection {
   #listener: NodeListener | undefined;
   #connection: Connection | undefined;
   #reportedFault: string | undefined;
+  #scripts: NodeScripts | undefined;
   readonly #inbox: Inbox;
   readonly #serverId: string;
-  readonly #publish: ScriptContext['publish'];
 
   constructor(
     /** Tests may redirect the address. An open connection stays with the old Redis. */
@@ -82,7 +84,6 @@ export class ModelNode implements RedisNode, ModelConnection {
   ) {
     this.#inbox = inbox;
     this.#serverId = serverId;
-    this.#publish = (hint, key) => redis.publish(hint, key);
   }
 
   get id(): NodeId {
@@ -97,8 +98,8 @@ export class ModelNode implements RedisNode, ModelConnection {
   batch<V extends BatchOperation>(batch: NodeBatch<V>, answered: (reply: BatchReply<V>) => void): void {
     const { witness } = this.redis;
     this.#call<BatchReply<V>>(
-      (ctx) => {
-        const run = (): BatchReply<V> => runBatch(ctx, batch);
+      (scripts) => {
+        const run = (): BatchReply<V> => scripts.batch(batch, this.#serverId);
         return witness === undefined ? run() : witness.batch(batch, run);
       },
       answered,
@@ -109,8 +110,8 @@ export class ModelNode implements RedisNode, ModelConnection {
   command(command: ControlCommand, answered: (reply: ControlReply) => void): void {
     const { witness } = this.redis;
     this.#call<ControlReply>(
-      (ctx) => {
-        const run = (): ControlReply => runControlCommand(ctx, command);
+      (scripts) => {
+        const run = (): ControlReply => scripts.command(command);
         return witness === undefined ? run() : witness.command(command, run);
       },
       answered,
@@ -148,17 +149,19 @@ export class ModelNode implements RedisNode, ModelConnection {
     this.#end(fault);
   }
 
-  hinted(hint: 'released' | 'message', key: string): void {
+  hinted(text: string): void {
     const connection = this.#connection;
-    if (connection !== undefined)
-      this.#reply(connection, () =>
-        hint === 'message' ? this.#listener?.onMessage(key) : this.#listener?.released(key),
-      );
+    if (connection === undefined) return;
+    this.#reply(connection, () => {
+      if (text.startsWith(MESSAGE)) this.#listener?.onMessage(text.slice(1));
+      else if (text.startsWith(RELEASED)) this.#listener?.released(text.slice(1));
+    });
   }
 
   broadcast(message: string): void {
     const connection = this.#connection;
-    if (connection !== undefined) this.#request(connection, () => this.redis.publish('message', message));
+    if (connection !== undefined)
+      this.#request(connection, () => this.redis.publish(NODE_KEYS.hints, MESSAGE + message));
   }
 
   recheck(): void {
@@ -173,7 +176,11 @@ export class ModelNode implements RedisNode, ModelConnection {
     });
   }
 
-  #call<Reply>(run: (ctx: ScriptContext) => Reply, answered: (reply: Reply | Faulted) => void, isRead: boolean): void {
+  #call<Reply>(
+    run: (scripts: NodeScripts) => Reply,
+    answered: (reply: Reply | Faulted) => void,
+    isRead: boolean,
+  ): void {
     this.callsMade += 1;
     const connection = this.#connection;
     if (connection === undefined) {
@@ -190,27 +197,18 @@ export class ModelNode implements RedisNode, ModelConnection {
     const { identity } = connection;
     this.#request(connection, () => {
       const failing = isRead && this.redis.failing?.kind === 'cannot_persist' ? undefined : this.redis.failing;
-      const reply = failing === undefined ? run(this.#context(identity)) : ({ kind: 'fault', fault: failing } as const);
+      const reply =
+        failing === undefined ? run(this.#scriptsFor(identity)) : ({ kind: 'fault', fault: failing } as const);
       this.#reply(connection, () => {
         if (connection.unanswered.delete(call)) answered(reply);
       });
     });
   }
 
-  #context(identity: string): ScriptContext {
-    const { redis } = this;
-    return {
-      keys: redis.keys,
-      settings: this.settings,
-      identity,
-      node: this.id,
-      serverId: this.#serverId,
-      clockUs: redis.clockUs,
-      without: redis.without,
-      outOfMemory: redis.outOfMemory,
-      hasNeighbour: redis.hasNeighbour,
-      publish: this.#publish,
-    };
+  #scriptsFor(identity: string): NodeScripts {
+    if (this.#scripts?.redis !== this.redis || this.#scripts.identity !== identity)
+      this.#scripts = new NodeScripts(this.redis, identity, this.settings);
+    return this.#scripts;
   }
 
   /** Delivers a request even if the connection closes meanwhile, unless Redis has restarted. */

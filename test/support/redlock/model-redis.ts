@@ -10,7 +10,9 @@ import type {
   NodeId,
 } from '../../../server/src/store/redlock/coordinator/nodes/redis-node.js';
 import { Keyspace } from './keyspace.js';
-import type { ScriptRule } from './script-context.js';
+import { NODE_KEYS } from './node-keys.js';
+import type { ScriptHost } from './redis-commands.js';
+import type { ScriptRule } from './script-rules.js';
 
 /** 2026-09-21, matching the virtual clock's wall time. */
 const EPOCH_MS = 1_789_999_999_000;
@@ -19,7 +21,8 @@ const EPOCH_MS = 1_789_999_999_000;
 export interface ModelConnection {
   /** Called when Redis stops or closes the connection. */
   dropped(fault: NodeFault): void;
-  hinted(hint: 'released' | 'message', key: string): void;
+  /** Called with each message on the channel of hints. */
+  hinted(text: string): void;
   /** Runs the periodic verification now. */
   recheck(): void;
 }
@@ -47,9 +50,9 @@ export interface ModelRedisOptions {
  * Models one Redis process: its keys, identity and wall clock, which tests may step. Each server reaches it through its
  * own `ModelNode`.
  */
-export class ModelRedis {
+export class ModelRedis implements ScriptHost {
   readonly keys: Keyspace;
-  readonly without: ReadonlySet<ScriptRule>;
+  readonly without: readonly ScriptRule[];
   readonly address: string;
   /** If set, every call fails with this fault and has no effect. With `cannot_persist`, only writes do. */
   failing: NodeFault | undefined;
@@ -83,7 +86,7 @@ export class ModelRedis {
     this.address = address;
     this.#offsetMs = offsetMs;
     this.#rate = rate;
-    this.without = new Set(without);
+    this.without = without;
     this.keys = new Keyspace(() => this.wallMs());
   }
 
@@ -212,8 +215,8 @@ export class ModelRedis {
     else run();
   }
 
-  publish(hint: 'released' | 'message', key: string): void {
-    for (const connection of [...this.#connections]) connection.hinted(hint, key);
+  publish(channel: string, text: string): void {
+    if (channel === NODE_KEYS.hints) for (const connection of [...this.#connections]) connection.hinted(text);
   }
 
   #dropAll(fault: NodeFault): void {

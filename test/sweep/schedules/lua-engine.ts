@@ -1,7 +1,7 @@
 import { hash } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { type RedisServer, startRedis } from '#support/redis-server.js';
-import { isShared, keepsToken, sharersIn } from '#support/redlock/model-readers.js';
+import { isShared, keepsToken, sharersIn } from '#support/redlock/lock-values.js';
 import { type ClusterRecord, tagEnd } from '../../../server/src/store/redlock/coordinator/members/cluster-record.js';
 import type { NodeReplyStatus } from '../../../server/src/store/redlock/coordinator/nodes/redis-node.js';
 import type { RedlockSettings } from '../../../server/src/store/redlock/coordinator/settings.js';

@@ -45,7 +45,7 @@ export const NODE_COPY_MUTANTS: readonly Mutant[] = [
         replacement: '',
       },
     ],
-    test: 'give the same replies and store the same keys',
+    test: 'refuse a step of a copy under another stamp, or one that another process has stored',
   },
   mutant('sources', 'a copy reads from a quorum', [COPIER, '? record.quorum :', '? record.quorum - 1 :']),
   mutant('expiry', 'a copy takes the longest expiry', [MASKS, 'Math.max(lease.leftMs, other.leftMs)', 'lease.leftMs']),

@@ -90,8 +90,8 @@ export const REDIS_SCRIPTS_MUTANTS: readonly Mutant[] = [
         replacement: '  if current and not isShared(value) then return REFUSED end',
       },
     ],
-    tests: ['test/stores/redis/conformance.test.ts'],
-    test: 'give the same replies and store the same keys',
+    tests: ['test/stores/redis/redis-scripts-states.test.ts'],
+    test: 'restores a reader beside other readers only',
   },
   {
     id: 'shared-script',

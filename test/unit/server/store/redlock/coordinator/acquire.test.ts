@@ -1,5 +1,6 @@
 import { expect } from 'chai';
 import { CoordinatorRig, type RigServer } from '#support/redlock/coordinator-rig.js';
+import { ballotKey } from '#support/redlock/node-keys.js';
 import { acquireEntry, grantee, hashOf, TTL_MS } from '#support/stores/store-entries.js';
 import type { AcquireAnswer } from '../../../../../../server/src/core/ports/store.js';
 
@@ -88,7 +89,7 @@ describe('an acquire on a quorum of nodes', () => {
     await rig.during(server.on.releaseLease('a', 'h', first));
     // Simulates a grant by another server whose time estimate is slightly ahead.
     const ahead = Number(first) + 3_000_000;
-    for (const redis of rig.redises) redis.keys.set('\u0000ballot holdfast:default:lock:a', String(ahead), 600_000);
+    for (const redis of rig.redises) redis.keys.set(ballotKey('holdfast:default:lock:a'), String(ahead), 600_000);
     const second = await granted('a', 'x', other);
     expect(Number(second)).to.equal(ahead + 1);
     await rig.pass(10);
@@ -98,7 +99,7 @@ describe('an acquire on a quorum of nodes', () => {
   it('ignores a ballot that no clock explains (E6)', async () => {
     await begin(5);
     const ballot = (number: number, token: number): void =>
-      rig.redis(number).keys.set('\u0000ballot holdfast:default:lock:a', String(token), 600_000);
+      rig.redis(number).keys.set(ballotKey('holdfast:default:lock:a'), String(token), 600_000);
     const ahead = rig.redis(1).clockUs + 3_000_000;
     for (const number of [1, 2]) ballot(number, ahead);
     ballot(5, Number.MAX_SAFE_INTEGER);
@@ -268,10 +269,9 @@ describe('an acquire on a quorum of nodes', () => {
     it('is granted in one call to each node, with one token above all their ballots', async () => {
       const before = server.nodes.map((node) => node.callsMade);
       const ballot = rig.redis(1).clockUs + 3_000_000;
+      for (const redis of rig.redises) redis.keys.set(ballotKey('holdfast:default:lock:a 2'), String(ballot), 600_000);
       for (const redis of rig.redises)
-        redis.keys.set('\u0000ballot holdfast:default:lock:a 2', String(ballot), 600_000);
-      for (const redis of rig.redises)
-        redis.keys.set('\u0000ballot holdfast:default:lock:a', String(ballot - 1), 600_000);
+        redis.keys.set(ballotKey('holdfast:default:lock:a'), String(ballot - 1), 600_000);
       const low = await rig.during(server.onThree.granted('a', grantee('h')));
       expect(Number(low)).to.equal(ballot + 1);
       const second = server.nodes.map((node) => node.callsMade);

@@ -1,6 +1,7 @@
 import { expect } from 'chai';
 import { CoordinatorRig, type RigServer } from '#support/redlock/coordinator-rig.js';
-import { sharersIn } from '#support/redlock/model-readers.js';
+import { sharersIn } from '#support/redlock/lock-values.js';
+import { ballotKey } from '#support/redlock/node-keys.js';
 import {
   acquireEntry,
   adoptEntry,
@@ -219,7 +220,7 @@ describe('a lease on a quorum of nodes', () => {
         await rig.pass(5);
       }
       const shared = sharersIn(rig.values('a')[0], 0).map((sharer) => sharer.value);
-      expect(shared).to.deep.equal([value('one', one), value('two', two)].sort());
+      expect(shared).to.have.members([value('one', one), value('two', two)]);
       expect(rig.values('a')[1]).to.equal(value('alone', 1n));
     });
 
@@ -238,7 +239,7 @@ describe('a lease on a quorum of nodes', () => {
       const asked = server.on.extend('a', 'h', token);
       await rig.pass(5);
       // Another acquire sets and deletes the lock between the vote and the repair.
-      rig.redis(5).keys.set(`\u0000ballot ${KEY}`, String(Number(token) + 1), 600_000);
+      rig.redis(5).keys.set(ballotKey(KEY), String(Number(token) + 1), 600_000);
       expect(await rig.during(asked)).to.equal('renewed');
       await rig.pass(100);
       expect(rig.values('a')[4]).to.equal(undefined);
@@ -268,7 +269,7 @@ describe('a lease on a quorum of nodes', () => {
       const token = await granted('h');
       rig.redis(5).keys.delete(KEY);
       // Another acquire has already raised the ballot, so the tombstone changes nothing.
-      rig.redis(5).keys.set(`\u0000ballot ${KEY}`, String(Number(token) + 10), 600_000);
+      rig.redis(5).keys.set(ballotKey(KEY), String(Number(token) + 10), 600_000);
       const extended = server.on.extend('a', 'h', token);
       const released = server.on.releaseLease('a', 'h', token);
       expect(await rig.during(extended)).to.equal('renewed');
@@ -416,7 +417,7 @@ describe('a lease on a quorum of nodes', () => {
     it('falls back to an acquire if the ballots are ahead of its token', async () => {
       const first = await granted('h');
       const ahead = Number(first) + 3_000_000;
-      for (const redis of rig.redises) redis.keys.set(`\u0000ballot ${KEY}`, String(ahead), 600_000);
+      for (const redis of rig.redises) redis.keys.set(ballotKey(KEY), String(ahead), 600_000);
       const answer = await handOff('h', first, 'n');
       expect(answer.kind === 'granted' && Number(answer.token)).to.equal(ahead + 1);
       await rig.pass(20);
@@ -426,7 +427,7 @@ describe('a lease on a quorum of nodes', () => {
     it('fails where ballots are so far ahead that no clock explains them (E6)', async () => {
       const first = await granted('h');
       for (const number of [1, 2, 3]) {
-        rig.redis(number).keys.set(`\u0000ballot ${KEY}`, String(Number.MAX_SAFE_INTEGER), 600_000);
+        rig.redis(number).keys.set(ballotKey(KEY), String(Number.MAX_SAFE_INTEGER), 600_000);
       }
       expect((await handOff('h', first, 'n')).kind).to.equal('unavailable');
       await rig.pass(50);

@@ -1,6 +1,7 @@
 import { expect } from 'chai';
 import { CoordinatorRig, type RigServer } from '#support/redlock/coordinator-rig.js';
 import { redlockSettings } from '#support/redlock/model-settings.js';
+import { ballotKey } from '#support/redlock/node-keys.js';
 import { SeededRandom } from '#support/seeded-random.js';
 import { grantee } from '#support/stores/store-entries.js';
 import { StoreOperations } from '#support/stores/store-operations.js';
@@ -45,7 +46,7 @@ describe('a quorum that arrives too late', () => {
 
   it('grants nothing on a retry, which also counts from the first call', async () => {
     const ballot = String(rig.redis(1).clockUs + 3_000_000);
-    for (const redis of rig.redises) redis.keys.set(`\u0000ballot ${KEY}`, ballot, 600_000);
+    for (const redis of rig.redises) redis.keys.set(ballotKey(KEY), ballot, 600_000);
     for (const number of [1, 2, 3]) rig.slowReplies(server, number, 20);
     const late = server.on.acquire('a', grantee('h', { ttlMs: TTL_MS }));
     await rig.pass(ANSWERS_UNDER_WAY_MS);

@@ -1,5 +1,6 @@
 import { expect } from 'chai';
 import { MembershipRig } from '#support/redlock/membership-rig.js';
+import { kindOf, NODE_KEYS } from '#support/redlock/node-keys.js';
 import { offsetInterval } from '../../../../../../../server/src/store/redlock/coordinator/clocks/node-clock.js';
 
 const ALL = [true, true, true, true, true];
@@ -15,7 +16,7 @@ describe('the clock monitor', () => {
     server.holdLeases();
     await rig.world.advance(200);
     rig.redis(1).stepClock(601_000);
-    rig.redis(1).sweep((key) => key.includes('ballot'));
+    rig.redis(1).sweep((key) => kindOf(key) === 'ballot');
     await rig.world.advance(300);
     rig.redis(1).stepClock(-601_000);
     await rig.world.advance(100);
@@ -123,10 +124,10 @@ describe('the clock monitor', () => {
     const server = await rig.ready();
     rig.redis(0).wipe();
     await rig.world.advance(1_000);
-    const before = rig.redis(0).keys.get('\u0000bearing');
+    const before = rig.redis(0).keys.get(NODE_KEYS.membership);
     rig.redis(0).stepClock(-3_000);
     await rig.until(() => server.votes()[0] === true, 3 * rig.waitMs);
-    expect(rig.redis(0).keys.get('\u0000bearing')).to.not.contain(before);
+    expect(rig.redis(0).keys.get(NODE_KEYS.membership)).to.not.contain(before);
   });
 
   it('blames the node in a single-node cluster', async () => {

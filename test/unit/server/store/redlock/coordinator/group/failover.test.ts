@@ -2,7 +2,7 @@ import { expect } from 'chai';
 import { GROUP, ModelGroup, ModelSentinelLink } from '#support/redlock/model-group.js';
 import { ModelNode } from '#support/redlock/model-node.js';
 import { redlockSettings } from '#support/redlock/model-settings.js';
-import { BOOKKEEPING } from '#support/redlock/script-context.js';
+import { NODE_KEYS } from '#support/redlock/node-keys.js';
 import { ServerClock } from '#support/redlock/server-clock.js';
 import { SeededRandom } from '#support/seeded-random.js';
 import { acquireEntry, adoptEntry, extendEntry, grantee, resource } from '#support/stores/store-entries.js';
@@ -249,11 +249,11 @@ describe('servers on a Redis with Sentinel', () => {
       await world.advance(PAUSE_MS + 500);
       restartAll(0, 'a');
       const { clockUs, keys } = at('a');
-      const before = keys.get(BOOKKEEPING.stamp);
-      keys.delete(BOOKKEEPING.tenure);
-      keys.set(BOOKKEEPING.memory, `${clockUs} ${before}`);
+      const before = keys.get(NODE_KEYS.membership);
+      keys.delete(NODE_KEYS.tenure);
+      keys.set(NODE_KEYS.membershipBackup, `${clockUs} ${before}`);
       await world.advance(1_000);
-      expect(keys.get(BOOKKEEPING.stamp)).to.not.equal(before);
+      expect(keys.get(NODE_KEYS.membership)).to.not.equal(before);
       await world.advance(PAUSE_MS + 500);
       expect(first.problem()).to.equal(undefined);
     });
@@ -357,7 +357,7 @@ describe('servers on a Redis with Sentinel', () => {
   });
 
   it('store a key template that no plain server has', () => {
-    const record = at('a').keys.get(BOOKKEEPING.record);
+    const record = at('a').keys.get(NODE_KEYS.record);
     expect(record).to.include('"keyTemplate":"holdfast:{ns}:lock:{name} (on Redis with Sentinel)"');
   });
 

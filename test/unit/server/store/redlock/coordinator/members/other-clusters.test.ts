@@ -1,7 +1,7 @@
 import { expect } from 'chai';
 import { MembershipRig, MembershipServer } from '#support/redlock/membership-rig.js';
 import { ModelRedis } from '#support/redlock/model-redis.js';
-import { BOOKKEEPING } from '#support/redlock/script-context.js';
+import { NODE_KEYS } from '#support/redlock/node-keys.js';
 
 describe('nodes of more than one cluster', () => {
   let rig: MembershipRig;
@@ -37,7 +37,7 @@ describe('nodes of more than one cluster', () => {
   }
 
   const recordsOn = (redises: readonly ModelRedis[]): unknown[] =>
-    redises.map(({ keys }) => keys.get(BOOKKEEPING.record));
+    redises.map(({ keys }) => keys.get(NODE_KEYS.record));
   const grants = ({ membership }: MembershipServer): boolean => membership.blockingReason() === undefined;
 
   /** Neither a grant nor an extension is sent to a node without a stamp. */

@@ -1,7 +1,7 @@
 import { expect } from 'chai';
 import { MembershipRig, type MembershipServer } from '#support/redlock/membership-rig.js';
 import { ModelNode } from '#support/redlock/model-node.js';
-import { BOOKKEEPING } from '#support/redlock/script-context.js';
+import { NODE_KEYS } from '#support/redlock/node-keys.js';
 import { SeededRandom } from '#support/seeded-random.js';
 import { grantee } from '#support/stores/store-entries.js';
 import { StoreOperations } from '#support/stores/store-operations.js';
@@ -34,11 +34,11 @@ describe('a cluster of nodes', () => {
       // Without these two nodes the verdict takes a second, during which other servers trust the node's stamp.
       for (const node of server.nodes.slice(3)) node.cut('both');
       const redis = rig.redis(2);
-      const stampBefore = redis.keys.get(BOOKKEEPING.stamp);
+      const stampBefore = redis.keys.get(NODE_KEYS.membership);
       redis.stepClock(2 * rig.settings.stampTtlMs);
       await rig.world.advance(300);
       redis.stepClock(-2 * rig.settings.stampTtlMs);
-      expect(redis.keys.get(BOOKKEEPING.stamp), `${phaseMs} ms after a poll`).not.to.equal(stampBefore);
+      expect(redis.keys.get(NODE_KEYS.membership), `${phaseMs} ms after a poll`).not.to.equal(stampBefore);
     }
   });
 
@@ -82,7 +82,7 @@ describe('a cluster of nodes', () => {
     const rig = new MembershipRig();
     const servers = [rig.server(), rig.server(), rig.server()];
     await rig.until(() => servers.every(({ membership }) => membership.blockingReason() === undefined), 3 * rig.waitMs);
-    const records = rig.redises.map((redis) => redis.keys.get('\u0000record'));
+    const records = rig.redises.map((redis) => redis.keys.get(NODE_KEYS.record));
     expect(new Set(records).size).to.equal(1);
   });
 
@@ -113,11 +113,11 @@ describe('a cluster of nodes', () => {
     const record = JSON.parse(
       rig
         .redis(0)
-        .keys.get(BOOKKEEPING.record)
+        .keys.get(NODE_KEYS.record)
         ?.replace(/^[^{]*/, '') ?? '',
     );
     for (const node of server.nodes) {
-      const stamp = node.redis.keys.get(BOOKKEEPING.stamp) as MembershipStamp;
+      const stamp = node.redis.keys.get(NODE_KEYS.membership) as MembershipStamp;
       const accepted = new Promise((resolve) => node.command({ kind: 'accept', stamp, number: 1, record }, resolve));
       expect(await rig.during(accepted)).to.nested.include({ 'outcome.accepted': true });
     }
@@ -168,7 +168,7 @@ describe('a cluster of nodes', () => {
     const long = rig.server({ maxTtlMs: 3_600_000 });
     for (const node of long.nodes) node.requestMs = () => 20;
     await rig.until(() => long.votes()[0] === true, 100);
-    expect(rig.redis(0).keys.get(BOOKKEEPING.serverTtls)).to.contain('"3600000"');
+    expect(rig.redis(0).keys.stored(NODE_KEYS.serverTtls)).to.include.keys('3600000');
   });
 
   it('recovers after all nodes restart empty, once all answer and their leases have expired', async () => {
@@ -249,9 +249,9 @@ describe('a cluster of nodes', () => {
   it('outlasts the leases of 0.1.0, changes no member while it runs, and stops it with the first change', async () => {
     const rig = new MembershipRig(3).withoutCopies();
     for (const redis of rig.redises) {
-      redis.keys.set('\u0000admission', 'any', 90_000);
-      redis.keys.set('\u0000configuration', `${rig.settings.configuration.hash}/1`);
-      redis.keys.set('\u0000greatest time to live', '60000');
+      redis.keys.set(NODE_KEYS.v1Admission, 'any', 90_000);
+      redis.keys.set(NODE_KEYS.v1Configuration, `${rig.settings.configuration.hash}/1`);
+      redis.keys.set(NODE_KEYS.maxTtl, '60000');
     }
     const server = rig.server();
     expect(await rig.until(() => server.votes().every(Boolean), 80_000)).to.be.above(60_000);
@@ -259,8 +259,8 @@ describe('a cluster of nodes', () => {
     await rig.world.advance(1_000);
     const message = 'servers of an earlier version have used these nodes within the last five minutes';
     expect((await rig.during(server.membership.replace('redis-3'))).message).to.contain(message);
-    expect(rig.redis(0).keys.get('\u0000configuration'), 'they go on').to.match(/\/1$/);
-    await rig.until(() => rig.redis(0).keys.get('\u0000configuration')?.endsWith('/2') === true, 40_000);
+    expect(rig.redis(0).keys.get(NODE_KEYS.v1Configuration), 'they go on').to.match(/\/1$/);
+    await rig.until(() => rig.redis(0).keys.get(NODE_KEYS.v1Configuration)?.endsWith('/2') === true, 40_000);
   });
 });
 
