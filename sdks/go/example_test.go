@@ -43,8 +43,7 @@ func ExampleClient_Do() {
 		_, err := db.ExecContext(lease.Context(), "update orders set state = 'paid' where id = 42")
 		return err
 	}, holdfast.Wait(5*time.Second))
-	var failure *holdfast.Error
-	if errors.Is(err, holdfast.ErrLost) && errors.As(err, &failure) {
+	if failure, ok := errors.AsType[*holdfast.Error](err); ok && errors.Is(err, holdfast.ErrLost) {
 		log.Print("the lease was lost: ", failure.How)
 	}
 }

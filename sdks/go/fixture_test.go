@@ -160,11 +160,10 @@ func expect(t *testing.T, err, want error) {
 }
 
 func howOf(err error) LossCause {
-	var failure *Error
-	if !errors.As(err, &failure) {
-		return ""
+	if failure, ok := errors.AsType[*Error](err); ok {
+		return failure.How
 	}
-	return failure.How
+	return ""
 }
 
 func (f *fixture) holdMany(t *testing.T, count int, prefix string) []*Lease {

@@ -211,10 +211,10 @@ func (o onceCall[T]) beginOrWithdraw(caller context.Context, lease *Lease) (reco
 }
 
 func (o onceCall[T]) handleFailure(ctx context.Context, lease *Lease, failure error) (none Answer[T], _ error) {
-	var final *FinalError
+	final, _ := errors.AsType[*FinalError](failure)
 	switch {
 	// Given nil, fail deletes the record and so lets the work run again. A nil *FinalError must not cause that.
-	case errors.As(failure, &final) && final != nil:
+	case final != nil:
 		if isRecorded, err := o.fail(ctx, lease, final); err != nil {
 			return none, causedBy(err, ErrOutcomeUnknown, "the failure of %s could not be recorded", o.key)
 		} else if !isRecorded {

@@ -173,13 +173,11 @@ func (l *Lane) fly(f *flight, loadTime time.Duration) {
 	defer time.AfterFunc(f.patience, func() { l.onOverdue(f, cancel) }).Stop()
 	var calls sync.WaitGroup
 	for _, to := range f.to {
-		calls.Add(1)
-		go func(to route) {
-			defer calls.Done()
+		calls.Go(func() {
 			if sent, results, err := l.send(ctx, f, to.Server); l.onEnd(f, to, sent, results, err) {
 				cancel()
 			}
-		}(to)
+		})
 	}
 	calls.Wait()
 }

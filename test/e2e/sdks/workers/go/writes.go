@@ -59,7 +59,7 @@ func onceStep(client *holdfast.Client, _ *holdfast.Lease, s step) (event, error)
 			"fail":         errWork,
 		}[s.Work]
 	}, holdfast.Wait(seconds(wait)))
-	if final := (*holdfast.FinalError)(nil); errors.As(err, &final) {
+	if final, ok := errors.AsType[*holdfast.FinalError](err); ok {
 		return event{"outcome": "final", "result": final.Data, "replayed": final.Replayed}, err
 	}
 	if pair, _ := answer.Result.([]any); s.ID != "" && err == nil {
