@@ -10,13 +10,11 @@ import weakref
 from collections.abc import Callable
 from contextvars import ContextVar
 from types import FrameType
-from typing import TYPE_CHECKING, Any
+from typing import Any
 from weakref import WeakKeyDictionary, WeakSet
 
 from .._runtime.cancellation import current_task
-
-if TYPE_CHECKING:
-    from .kept import KeptLease
+lazy from .kept import KeptLease
 
 # A statement counts as a write unless it is known to be none. It must begin like "SELECT id FROM orders", …
 READ_VERB = re.compile(r"[\s(]*(select|with|show|set|savepoint|release|rollback)\b", re.IGNORECASE)

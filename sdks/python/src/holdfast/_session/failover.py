@@ -4,14 +4,11 @@ A balancer may choose the same server again, so a session with leases keeps movi
 """
 
 import math
-from typing import TYPE_CHECKING
 
 from .._runtime import clock
 from .._runtime.loop import Timer
 from .link import Move, jitter
-
-if TYPE_CHECKING:
-    from .session import Session
+lazy from .session import Session
 
 # Each move uses up a secret of every lease, so only this many follow each other quickly.
 MAX_URGENT_MOVES = 6

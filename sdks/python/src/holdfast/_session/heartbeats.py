@@ -2,17 +2,14 @@
 
 import math
 from functools import partial
-from typing import TYPE_CHECKING
 
 from .._runtime import clock
 from .._runtime.clock import Stopwatch
 from .._runtime.loop import Timer
 from ..v1.client_frame_pb2 import ClientFrame, Heartbeat, HeldList
 from .request import MAX_PAYLOAD_BYTES
-
-if TYPE_CHECKING:
-    from .session import Session
-    from .stream import Stream
+lazy from .session import Session
+lazy from .stream import Stream
 
 MAX_UNANSWERED = 3
 # A server answers a request, or reports its place in the queue, well within this time.

@@ -4,7 +4,6 @@ import math
 import re
 from collections.abc import Callable
 from functools import partial
-from typing import TYPE_CHECKING
 
 from .._errors import HoldfastError, LeaseLostError
 from .._locks.timeline import abort_margin
@@ -16,9 +15,7 @@ from .failures import is_transient
 from .request import Request, Validity
 from .secrets import Secrets
 from .stream import Stream
-
-if TYPE_CHECKING:
-    from .session import Session
+lazy from .session import Session
 
 # The groups are the last eight bytes of a UUID, as in 0198f2c5-7b1a-7c3e-9f20-4d5e6f708192.
 LEASE_ID = re.compile(r".{19}([\da-f]{4})-([\da-f]{12})", re.ASCII | re.IGNORECASE)

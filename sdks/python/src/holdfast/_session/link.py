@@ -2,7 +2,6 @@
 
 import random
 from enum import IntEnum
-from typing import TYPE_CHECKING
 
 from .._errors import HoldfastError, UnavailableError
 from .._runtime import clock
@@ -13,9 +12,7 @@ from ..v1.server_frame_pb2 import Opened
 from .failures import is_transient, retry_after
 from .resume import resume
 from .stream import Connection, Stream
-
-if TYPE_CHECKING:
-    from .session import Session
+lazy from .session import Session
 
 PROTOCOL_VERSION = 1
 # Applies to connecting, and again to the answer to `Open`.

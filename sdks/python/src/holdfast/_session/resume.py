@@ -1,16 +1,13 @@
 """Moves the leases and requests of a session to a new stream."""
 
 import math
-from typing import TYPE_CHECKING
 
 from .._runtime import clock
 from ..v1.client_frame_pb2 import ClientFrame, Resume, ResumeEntry
 from ..v1.server_frame_pb2 import Resumed, ResumedLease
 from .request import ENVELOPE_BYTES, MAX_PAYLOAD_BYTES, Request
-
-if TYPE_CHECKING:
-    from .session import Session
-    from .stream import Stream
+lazy from .session import Session
+lazy from .stream import Stream
 
 BEATS_PER_TTL = 6
 

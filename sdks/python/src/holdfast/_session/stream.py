@@ -3,7 +3,7 @@
 import bisect
 import math
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol
 
 from .._errors import HoldfastError
 from .._runtime.clock import Stopwatch
@@ -15,9 +15,7 @@ from .failures import to_failure
 from .heartbeats import OVERDUE_AFTER, Heartbeats
 from .request import ENVELOPE_BYTES, Request, Validity
 from .resume import on_resumed
-
-if TYPE_CHECKING:
-    from .session import Session
+lazy from .session import Session
 
 MAX_MESSAGE_BYTES = 64 << 10
 # A stream keeps at least this many send times, which are `SEND_TIME_GAP` or more apart.

@@ -2,7 +2,6 @@
 
 import copy
 from functools import partial
-from typing import TYPE_CHECKING
 
 from .._errors import HoldfastError
 from .._runtime import clock
@@ -12,9 +11,7 @@ from ..v1.server_frame_pb2 import Denied, Queued
 from .failures import held_by, is_transient, retry_after
 from .link import ATTEMPT_TIMEOUT, BASE_PAUSE, MAX_PAUSE, jitter
 from .request import MAX_PAYLOAD_BYTES, MAX_WAIT, Request
-
-if TYPE_CHECKING:
-    from .session import Session
+lazy from .session import Session
 
 # How long a request outlasts its wait while no server decides it. This covers a move.
 ANSWER_TIMEOUT = 5.0

@@ -61,6 +61,7 @@ class Servers:
         if _is_http(address):
             return HttpEndpoint(loop, address, self._tls)
         self._check_grpc()
+        # A `lazy` import would load gRPC when a library such as freezegun reads the attributes of all modules.
         from .grpc import GrpcEndpoint
 
         return GrpcEndpoint(loop, address, self._tls)
