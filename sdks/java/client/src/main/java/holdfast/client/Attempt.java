@@ -156,15 +156,15 @@ final class Attempt {
     private Result callWork(StopNotice notice) {
         tick.onRun.run();
         runLease.notice = notice;
-        notice.enter();
         Thread.interrupted();
         try {
-            tick.job.work.run(runLease, Instant.ofEpochMilli(tick.at));
-            return new Result(Outcome.RAN, null);
+            return ScopedValue.where(StopNotice.OF_RUN, notice).call(() -> {
+                tick.job.work.run(runLease, Instant.ofEpochMilli(tick.at));
+                return new Result(Outcome.RAN, null);
+            });
         } catch (Throwable failure) {
             return new Result(Outcome.RAN, failure);
         } finally {
-            notice.leave();
             // A flag that the work has left set would fail the file reads of later calls, and the error handler.
             Thread.interrupted();
         }

@@ -7,26 +7,19 @@ import org.jspecify.annotations.Nullable;
  * A run hears from its own lease, from those that its thread acquires, and from any other that its thread asks.
  */
 final class StopNotice {
-    private static final ThreadLocal<StopNotice> OF_THREAD = new ThreadLocal<>();
+    /** Bound while the work of a run is called. */
+    static final ScopedValue<StopNotice> OF_RUN = ScopedValue.newInstance();
 
     volatile boolean wasGiven;
 
     /** Returns the notice of the run on this thread, if there is one. */
     static @Nullable StopNotice current() {
-        return OF_THREAD.get();
+        return OF_RUN.isBound() ? OF_RUN.get() : null;
     }
 
     static void give(@Nullable StopNotice notice) {
         if (notice != null) {
             notice.wasGiven = true;
         }
-    }
-
-    void enter() {
-        OF_THREAD.set(this);
-    }
-
-    void leave() {
-        OF_THREAD.remove();
     }
 }
