@@ -215,7 +215,7 @@
         <dependency>
           <groupId>io.opentelemetry</groupId>
           <artifactId>opentelemetry-sdk-trace</artifactId>
-          <version>1.68.0</version>
+          <version>1.69.1</version>
         </dependency>
       </dependencies>
     </profile>
