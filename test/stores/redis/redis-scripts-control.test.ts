@@ -138,6 +138,56 @@ describe('the control scripts of a Redis node', () => {
     expect(await redis.client.get('a')).to.equal(`ffffffff${'a'.repeat(24)}:07`);
   });
 
+  it('give the turn to copy to one server, whose steps renew it', async () => {
+    const { stamp } = (await poll('one')).status;
+    const step = (input: CopyStep) => outcomeOf({ kind: 'copy', stamp, input });
+    const begin = (copier: string) => step({ step: 'begin', copier, quarantine: '100 2 c', maxTtlMs: 90_000 });
+    const [, rival, note] = await Promise.all([
+      begin('s1'),
+      begin('s2'),
+      step({ step: 'note', copier: 's2', keys: [] }),
+    ]);
+    for (const outcome of [rival, note]) expect(outcome).to.include({ refusal: 'turn' });
+    expect((await poll('one')).outcome).to.include({ greatestTtlMs: 90_000 });
+    for (const input of [{ step: 'note', keys: [] }, { step: 'write' }] as const) {
+      const [, { status }] = await Promise.all([
+        begin('s1'),
+        done({ kind: 'copy', stamp, input: { ...input, copier: 's1' } }),
+      ]);
+      expect(await redis.client.hget(bookkeeping('copy'), 'renewed')).to.equal(String(status.clockUs));
+    }
+  });
+
+  it('copy a ballot within the window, metadata, the end of the masks and the floor', async () => {
+    const lease = { value: `ffffffff${'a'.repeat(24)}:07`, leftMs: 60_000, isShared: false, metadata: 'holder' };
+    expect(await write({ locks: [{ key: 'a', ballot: 9e15, leases: [lease] }] })).to.include({ refusal: 'ballot' });
+    await write({ locks: [{ key: 'a', ballot: 7, leases: [lease] }] });
+    expect(await redis.client.mget('a\0b', 'a\0m07')).to.deep.equal(['7', 'holder']);
+    expect(await redis.client.pttl(bookkeeping('own'))).to.not.equal(-1);
+    expect((await poll('one')).outcome)
+      .to.have.property('masksLeftMs')
+      .within(1, 60_000);
+    await write({ floorUs: 5 });
+    expect(await redis.client.hget(bookkeeping('copy'), 'floor')).to.equal('5');
+    expect(await redis.client.exists(bookkeeping('own'))).to.equal(0);
+  });
+
+  it('store the greatest TTL for servers of 0.9.0, and drop it with a lost tag', async () => {
+    for (const maxTtlMs of [90_000, 60_000]) await poll('one', { maxTtlMs });
+    expect(await redis.client.get(bookkeeping('ttl'))).to.equal('90000');
+    await redis.client.del(bookkeeping('seat'));
+    await poll('two', { sees: ['redis-1'] });
+    expect(await redis.client.get(bookkeeping('ttl'))).to.equal('60000');
+    expect(await redis.client.pttl(bookkeeping('sights'))).to.not.equal(-1);
+  });
+
+  it('drop the record and all that depends on it with a new tag', async () => {
+    const keys = ['members', 'next', 'sights', 'adm', 'mark'].map(bookkeeping);
+    await redis.client.mset(keys.flatMap((key) => [key, 'x']));
+    await done({ kind: 'retag', tag: nodeTag('two', facts) });
+    expect(await redis.client.exists(keys)).to.equal(0);
+  });
+
   it('report the status of an empty node', async () => {
     const { status, outcome } = await done({ kind: 'pulse' });
     expect(outcome).to.deep.equal({ kind: 'pulse' });

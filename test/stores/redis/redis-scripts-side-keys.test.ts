@@ -1,0 +1,127 @@
+import { expect } from 'chai';
+import {
+  ballotKey,
+  hashOf,
+  nextToken,
+  nextValue,
+  nodeEntry,
+  passing,
+  TTL_MS,
+  tokenOf,
+} from '#support/redis-entries.js';
+import { NodeRig } from '#support/redis-node-rig.js';
+import { type RedisServer, startRedis } from '#support/redis-server.js';
+import { lockValue, sharedValue } from '../../../server/src/store/redlock/coordinator/nodes/redis-node.js';
+
+const KEY = 'holdfast:default:lock:orders/42';
+
+describe('the keys beside a lock on a Redis node', () => {
+  let redis: RedisServer;
+  let rig: NodeRig;
+
+  before(async () => {
+    redis = await startRedis();
+    rig = await NodeRig.verified(redis.url);
+  });
+  after(async () => {
+    await rig?.node.close();
+    await redis?.stop();
+  });
+  beforeEach(async () => {
+    await redis.client.config('SET', 'maxmemory', 0);
+    await redis.client.flushall();
+    await rig.declare();
+  });
+
+  /** Returns each text of metadata with its expiry in TTLs. */
+  async function metadata(): Promise<string[]> {
+    const keys = await redis.client.keys(`${KEY}\0m*`);
+    return Promise.all(
+      keys.map(async (key) => `${await redis.client.get(key)} ${Math.ceil((await redis.client.pttl(key)) / TTL_MS)}`),
+    );
+  }
+
+  for (const isShared of [false, true]) {
+    it(`keep the metadata of a ${isShared ? 'reader' : 'writer'} exactly as long as its lease`, async () => {
+      const old = nextValue();
+      const value = lockValue(hashOf('b2'), tokenOf(old));
+      const adopt = { key: KEY, presented: [old], value, isShared };
+      await rig.vote('acquire', nodeEntry(KEY, isShared ? sharedValue(old) : old, { metadata: 'first' }));
+      expect(await metadata()).to.deep.equal(['first 1']);
+      await rig.vote('extend', { key: KEY, value: old, expiryMs: 2 * TTL_MS, isShared });
+      expect(await metadata()).to.deep.equal(['first 2']);
+      await rig.vote('adopt', { ...adopt, expiryMs: 3 * TTL_MS });
+      expect(await metadata()).to.deep.equal(['first 3']);
+      await rig.vote('adopt', { ...adopt, expiryMs: TTL_MS, metadata: 'second' });
+      expect(await metadata()).to.deep.equal(['second 3']);
+      const [lease] = (await rig.vote('read', { key: KEY })).leases;
+      expect(lease).to.include({ value: isShared ? sharedValue(value) : value, metadata: 'second' });
+      await rig.vote('release', { key: KEY, values: [value], tombstone: 0 });
+      expect(await metadata()).to.deep.equal([]);
+      expect(await rig.vote('read', { key: KEY })).to.deep.equal({ kind: 'ok', leases: [] });
+    });
+  }
+
+  it('have only the next holder’s metadata after a hand-off', async () => {
+    const value = nextValue();
+    await rig.vote('acquire', nodeEntry(KEY, value, { metadata: 'first' }));
+    await rig.vote('hand_off', { ...passing(KEY, [value], nextValue()), metadata: 'next' });
+    expect(await metadata()).to.deep.equal(['next 1']);
+  });
+
+  it('are left out of a scan', async () => {
+    await rig.vote('acquire', nodeEntry(KEY, sharedValue(nextValue()), { metadata: 'reader' }));
+    expect(await rig.vote('scan', { key: 'holdfast:default:lock:', cursor: '0' })).to.deep.include({ keys: [KEY] });
+  });
+
+  it('refuse the adoption of a key that a release or a hand-off has retired', async () => {
+    const value = nextValue();
+    const adopt = (keyId: string) => rig.vote('adopt', { key: KEY, presented: [], value, expiryMs: TTL_MS, keyId });
+    await rig.vote('release', { key: KEY, values: [value], tombstone: 0, retires: 'released' });
+    await rig.vote('hand_off', { ...passing(KEY, [], value), retires: 'passed' });
+    for (const keyId of ['released', 'passed']) expect(await adopt(keyId)).to.include({ isRetired: true });
+    expect(await adopt('another')).to.deep.equal({ kind: 'ok' });
+  });
+
+  it('report a reader that a failed acquire with the same secret has left', async () => {
+    const left = nextValue();
+    await rig.vote('acquire', nodeEntry(KEY, sharedValue(left)));
+    expect(await rig.vote('acquire', nodeEntry(KEY, sharedValue(nextValue())))).to.include({
+      kind: 'held',
+      value: left,
+    });
+  });
+
+  it('mark a waiter at each slot of a semaphore only if none is free', async () => {
+    const slots = [0, 1].map((slot) => `${KEY}\u0001${slot}`);
+    for (const [taken, free, markers] of [
+      [0, '01', 0],
+      [1, '00', 2],
+    ] as const) {
+      await redis.client.set(slots[taken], nextValue());
+      // The markers last only a second, so the node counts its writes of them.
+      await redis.client.config('RESETSTAT');
+      expect(await rig.vote('free_slots', { key: `${KEY}\u0001`, of: 2, waits: true })).to.include({ free });
+      const writes = /cmdstat_set:calls=(\d+)/.exec(await redis.client.info('commandstats'))?.[1] ?? 0;
+      // One more write renews the flag that any lock has waiters.
+      expect(Number(writes)).to.equal(markers && markers + 1);
+    }
+  });
+
+  it('lose a ballot of another type to forget', async () => {
+    await redis.client.lpush(ballotKey(KEY), 'x');
+    await rig.vote('forget', { key: KEY, longerThanMs: TTL_MS });
+    expect(await rig.vote('acquire', nodeEntry(KEY, nextValue()))).to.deep.equal({ kind: 'ok' });
+  });
+
+  it('make a full node refuse a repair that needs no new ballot', async () => {
+    const token = nextToken();
+    const value = lockValue(hashOf('a1'), token);
+    await redis.client.set(ballotKey(KEY), token);
+    await redis.client.config('SET', 'maxmemory', 1);
+    for (const each of [value, sharedValue(value)]) {
+      const entry = { key: KEY, value: each, token, ballot: token, notAfterUs: nextToken(TTL_MS) };
+      expect(await rig.vote('repair', entry)).to.include({ code: 'out_of_memory' });
+    }
+  });
+});
