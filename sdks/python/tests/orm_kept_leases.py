@@ -5,8 +5,10 @@ import contextlib
 import contextvars
 import gc
 import os
+import sys
 import unittest
 import uuid
+import weakref
 from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime
 from types import SimpleNamespace
@@ -131,6 +133,56 @@ import holdfast
 with holdfast.Client(server).lock("{self.name}"): print("sqlalchemy" in sys.modules)
 """
         self.assertEqual(run(program), "False\n")
+
+
+class Costs(Fixture):
+    def count_calls(self, action: Any) -> int:
+        """Counts the calls of a second run on this thread, since the first one fills caches."""
+        action()
+        events = []
+        sys.setprofile(lambda *_: events.append(None))
+        try:
+            action()
+        finally:
+            sys.setprofile(None)
+        return len(events)
+
+    def test_a_block_does_not_list_the_pending_objects(self):
+        def fail(_: Session) -> None:
+            self.fail("the pending objects were listed")
+
+        listing = type("Listing", (Session,), dict.fromkeys(["new", "dirty", "deleted"], property(fail)))
+        with listing(self.engine) as session:
+            with self.lock:
+                session.add(Tally(id=2))
+            self.assertTrue(self.is_held())
+
+    def test_a_statement_costs_no_more_under_many_leases(self):
+        def query() -> None:
+            self.session.execute(sa.text("select 1"))
+
+        with contextlib.ExitStack() as leases:
+            leases.enter_context(self.lock)
+            under_one = self.count_calls(query)
+            for index in range(200):
+                leases.enter_context(self.client.lock(f"{self.name}/{index}"))
+            self.assertLess(self.count_calls(query), under_one + 200)
+            self.session.execute(ADD_ONE)
+        self.assertTrue(self.is_held())
+
+    def test_a_long_query_is_not_remembered(self):
+        class Query(str):
+            pass
+
+        query = Query("select add_one()" + " " * 100_000)
+        remembered = weakref.ref(query)
+        with self.lock:
+            self.session.connection().exec_driver_sql(query)
+        self.assertTrue(self.is_held())
+        self.session.commit()
+        del query
+        gc.collect()
+        self.assertIsNone(remembered())
 
 
 class Kinds(Fixture):

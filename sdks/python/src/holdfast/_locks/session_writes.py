@@ -26,6 +26,8 @@ UNKNOWN_CALL = re.compile(
     r"|then|else|over|filter|values|cast|varchar|numeric|coalesce|count|sum|min|max|avg|lower|upper|now)\b)\w+\"?\s*\(",
     re.IGNORECASE,
 )
+# A query with a long list after IN has another text for each length of that list.
+MAX_CACHED_LENGTH = 10_000
 
 # Orders the writes and the grants of this process.
 next_moment = itertools.count(1).__next__
@@ -49,11 +51,8 @@ class Transaction:
         """Also counts all changes that are not flushed yet, because no event tells when they were made."""
         if self.has_ended or (session := self.session()) is None:
             return False
-        try:
-            return self.last_write > moment or bool(session.new or session.deleted or session.dirty)
-        except RuntimeError:
-            # Another thread is changing the session's objects.
-            return True
+        # The public `new` and `dirty` copy all pending objects, which would make a loop of locks quadratic.
+        return self.last_write > moment or not session._is_clean()
 
     def _end(self) -> None:
         self.has_ended = True
@@ -66,12 +65,14 @@ class Observer:
 
     def __init__(self, frame: FrameType) -> None:
         # SQLAlchemy has no event for changing an object, and FastAPI passes one session to several threads.
-        self.sessions = WeakSet(_sessions_in(frame))
+        self._given = WeakSet(_sessions_in(frame))
+        self.used: WeakSet[Any] = WeakSet()
         self.is_over = False
         _observers.set([each for each in _observers.get(()) if not each.is_over] + [self])
 
     def transactions(self) -> list[Transaction]:
-        return [_transaction_of(session) for session in self.sessions.copy() if session.in_transaction()]
+        sessions = {*self._given, *self.used.copy()}
+        return [_transaction_of(session) for session in sessions if session.in_transaction()]
 
 
 _transactions: WeakKeyDictionary[Any, Transaction] = WeakKeyDictionary()
@@ -143,8 +144,11 @@ def _transaction_of(session: Any) -> Transaction:
 
 
 def _note_use(session: Any, *, writes: bool = False) -> None:
-    for observer in _observers.get(()):
-        observer.sessions.add(session)
+    for observer in reversed(_observers.get([])):
+        # The older observers have then seen it too, so a statement costs the same under any number of leases.
+        if session in observer.used:
+            break
+        observer.used.add(session)
     if session.in_transaction():
         own_transactions().add(transaction := _transaction_of(session))
         if writes:
@@ -168,7 +172,8 @@ def _on_statement(connection: Any, _cursor: Any, statement: str, *_: object) -> 
 
 
 def _may_write(statement: str) -> bool:
-    return not READ_VERB.match(statement) or _has_write_clause(statement)
+    search = _has_write_clause if len(statement) <= MAX_CACHED_LENGTH else _has_write_clause.__wrapped__
+    return not READ_VERB.match(statement) or search(statement)
 
 
 @functools.lru_cache(500)
