@@ -204,6 +204,17 @@ describe('operations on an existing lock on a Redis node', () => {
       expect(await rig.vote('forget', { key: KEY, longerThanMs: 1 })).to.include({ kind: 'kept' });
     });
 
+    it('deletes a key of another type only by force if other libraries use the same keys', async () => {
+      const sharing = await NodeRig.verified(redis.url, { settings: { keyTemplate: '{name}' } });
+      try {
+        await redis.client.lpush(KEY, 'x');
+        expect(await sharing.vote('forget', { key: KEY, longerThanMs: 1 })).to.include({ kind: 'kept' });
+        expect(await sharing.vote('forget', { key: KEY, longerThanMs: -1 })).to.include({ kind: 'forgotten' });
+      } finally {
+        await sharing.node.close();
+      }
+    });
+
     it('only shortens a lease that seems too long because the clock was set back, and leaves readers (S1)', async () => {
       const backMs = 3_600_000;
       await redis.client.mset(bookkeeping('now'), nextToken(backMs), bookkeeping('until'), nextToken(backMs + TTL_MS));

@@ -92,6 +92,32 @@ describe('the keys beside a lock on a Redis node', () => {
     });
   });
 
+  it('index each reader once, give a blank line to one new reader, and expire with the lock', async () => {
+    const [first, second, third, fourth] = ['a1', 'b2', 'c3', 'd4'].map((digits) => nextValue(hashOf(digits)));
+    const moved = lockValue(hashOf('e5'), tokenOf(second));
+    const share = (value) => rig.vote('acquire', nodeEntry(KEY, sharedValue(value)));
+    const release = (value) => rig.vote('release', { key: KEY, values: [value], tombstone: 0 });
+    await share(first);
+    await share(second);
+    await release(first);
+    await share(third);
+    await share(fourth);
+    await rig.vote('adopt', { key: KEY, presented: [second], value: moved, expiryMs: TTL_MS, isShared: true });
+    expect(await release(second)).to.deep.equal({ kind: 'gone' });
+    expect((await redis.client.get(KEY))?.match(/\w+:\d+/g)).to.deep.equal([third, moved, fourth]);
+    expect(await redis.client.pttl(`${KEY}\0r`)).to.be.within(1, TTL_MS);
+  });
+
+  it('do not bring back a reader whose lock is gone', async () => {
+    const value = nextValue();
+    await rig.vote('acquire', nodeEntry(KEY, sharedValue(value)));
+    await redis.client.del(KEY);
+    await rig.vote('acquire', nodeEntry(KEY, sharedValue(nextValue(hashOf('b2')))));
+    expect(await rig.vote('extend', { key: KEY, value, expiryMs: TTL_MS, isShared: true })).to.include({
+      kind: 'missing',
+    });
+  });
+
   it('mark a waiter at each slot of a semaphore only if none is free', async () => {
     const slots = [0, 1].map((slot) => `${KEY}\u0001${slot}`);
     for (const [taken, free, markers] of [
