@@ -19,7 +19,7 @@ const SHARED_CODE = ['support/bundle-programs.mjs', 'support/leak-check.ts'];
 
 /** The variables with which make and the scripts select tests. */
 const SCRIPT_VARIABLES = ['ALL_RELEASES', 'MAKEFLAGS', 'MOCHA_OPTIONS', 'MUTANTS', 'SDK_SUITE', 'TESTS'];
-const HARMLESS_VARIABLES = ['CHROMIUM', 'NO_COLOR', 'PATH'];
+const HARMLESS_VARIABLES = ['CHROMIUM', 'NO_COLOR', 'PATH', 'RUNNING_TESTS'];
 
 const isFile = (path: string): boolean => statSync(join(ROOT, path), { throwIfNoEntry: false })?.isFile() === true;
 

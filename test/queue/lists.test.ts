@@ -1,7 +1,7 @@
+import { execFileSync } from 'node:child_process';
 import { expect } from 'chai';
-import { recordedSeconds } from './batches.js';
-import { mentions, part, unmatchedAlternatives } from './groups.js';
-import { LISTS, MERGE_BUDGET_SECONDS, SUITES, type Suite, wholeFiles } from './lists.js';
+import { mentions, part } from './groups.js';
+import { NIGHTLY, SUITES, type Suite, wholeFiles } from './lists.js';
 
 const partsOf = (suites: readonly Suite[]) => suites.flatMap(({ tests = [] }) => tests);
 
@@ -19,18 +19,18 @@ describe('the lists of suites', () => {
     );
   });
 
-  it('notice each alternative of a pattern that selects no test', () => {
-    const pattern = /locks (a|b)|gone|a\|b|[|]|^(?!x|y)z/;
-    expect(unmatchedAlternatives(pattern, ['it locks b', 'a|b'])).to.deep.equal(['gone', '^(?!x|y)z']);
-  });
-
-  it('keep the merge list within its budget', () => {
-    let total = 0;
-    for (const part of partsOf(Object.values(LISTS.merge))) {
-      for (const file of part.files) {
-        total += recordedSeconds(part, file) ?? expect.fail(`duration missing: run ${file} in its suite with RECORD=1`);
-      }
-    }
-    expect(total, 'recorded seconds').to.be.at.most(MERGE_BUDGET_SECONDS);
+  it('know every file that has the nightly tag', () => {
+    const search = [
+      'grep',
+      '--untracked',
+      '-lE',
+      NIGHTLY.source,
+      '--',
+      ':!*.md',
+      ':!*.test.ts',
+      ':!robustness/mutants',
+    ];
+    const others = execFileSync('git', search, { encoding: 'utf8' }).trim().split('\n');
+    expect(others).to.have.members(['e2e/sdks/check-client.ts', 'support/features/feature.ts']);
   });
 });

@@ -20,9 +20,6 @@ export interface Suite {
   readonly readsRegistry?: true;
 }
 
-/** The limit on the recorded durations of the merge list. Two cores clear about 135 recorded seconds a minute. */
-export const MERGE_BUDGET_SECONDS = 3_000;
-
 /** Scripts build the workers, the Python wheel with its README, and the jars. */
 const SDKS = ['sdks', 'test/e2e/sdks', 'sdks/python/README.md'];
 /** The commands in pages use these. */
@@ -35,36 +32,25 @@ const MUTANTS_TESTS =
 const SOAK = 'robustness/faults/soak/main.ts';
 const { stores, simulation, sweep, e2e, sdks, robustness, packaging, sentinel } = GROUPS;
 
+/** The tag of a test that the integration suite leaves to the nightly list, although it runs the test's file. */
+export const NIGHTLY = /\(nightly\)/;
+const NOT_NIGHTLY = new RegExp(`^(?!.*${NIGHTLY.source})`);
+
+// The long files come first, so that no process is still busy long after the others.
 const INTEGRATION: readonly Part[] = [
-  ...stores,
-  ...sweep,
-  ...packaging,
-  part(
-    'e2e/{{cli,client,server,security,idempotency}/*,manual/!(demo),upgrades/{compatibility,kept-commands,postgres-upgrade,retention}}',
-    {
+  ...[
+    part('e2e/{features/*,examples/generated-client}'),
+    ...sweep,
+    ...packaging,
+    part('e2e/{{cli,client,server,security,idempotency}/*,manual/!(demo),console/views,operations/dashboard}'),
+    part('e2e/{upgrades/!(deferred-flush|library-migration|once-upgrade),jobs/job-{states,recovery}}', {
       needs: 'releases',
-    },
-  ),
-  part('e2e/{upgrades/possible-holders,jobs/job-{states,recovery},operations/dashboard}', { needs: 'releases' }),
-  part('e2e/upgrades/{rolling-upgrade,stored-data}', { needs: 'releases' }),
-  part('e2e/examples/generated-client', { titles: /^(?!.* a copy )/ }),
-  part('e2e/features/*', { titles: /nginx on PostgreSQL:/, staysTogether: true }),
-  part('e2e/console/views', { titles: /lists the locks|as text in every view|revokes|settles/ }),
-  part('e2e/sdks/scenarios', {
-    titles: /on PostgreSQL,(?!.*(500 waiters|is late|crowded|restarted|wall clock))/,
-    needs: 'sdks',
-  }),
-  part('e2e/sdks/record-faults', { needs: 'sdks' }),
-  part('e2e/sdks/transactional-once', {
-    titles: /in Python through PgBouncer|in Go through PgBouncer|in Java through PgBouncer/,
-    needs: 'sdks',
-  }),
-  part('e2e/sdks/{go-modules,python}', {
-    titles: /race detector|all its own|TypeScript client|fences sessions/,
-    needs: 'sdks',
-  }),
-  part('e2e/sdks/java', { titles: /basic setup/, needs: 'sdks' }),
-  part('simulation/{checkers/*,fuzz/!(corpus),determinism,client-timeline}'),
+    }),
+    part('simulation/{checkers/*,fuzz/!(corpus),determinism,client-timeline}'),
+    ...stores,
+    part('e2e/sdks/{java,python,scenarios}', { needs: 'sdks' }),
+    part('e2e/sdks/{go-modules,record-faults,transactional-once}', { needs: 'sdks' }),
+  ].map((each) => ({ ...each, titles: NOT_NIGHTLY })),
   // In this seed, announcing an older waiter ends the reason to hold back a request.
   part('simulation/simulation', { env: { SEEDS: '1', FIRST_SEED: '441640152' } }),
   ...Object.values(SEED_RANGES).map((first) =>
@@ -74,7 +60,12 @@ const INTEGRATION: readonly Part[] = [
 
 /** Lists the files of which every test runs, with its usual settings. */
 export function wholeFiles(parts: readonly Part[]): readonly string[] {
-  return parts.flatMap(({ files, titles, env }) => (titles || env ? [] : files));
+  // The features get the tag from their deployments.
+  const isUntagged = (file: string): boolean => !file.startsWith('e2e/features/') && !mentions(file, NIGHTLY);
+  return parts.flatMap(({ files, titles, env }) => {
+    if (env !== undefined) return [];
+    return titles === undefined ? files : files.filter((file) => titles === NOT_NIGHTLY && isUntagged(file));
+  });
 }
 
 /** Runs what the integration suite omits or runs with fixed seeds, with new seeds. */
@@ -122,7 +113,7 @@ export const LISTS: Readonly<Record<'merge' | 'nightly' | 'release', Readonly<Re
   merge: {
     lint: {
       command: 'make --keep-going --jobs --output-sync lint lint-python lint-go lint-java',
-      tests: [part('queue/*')],
+      tests: [part('{queue,unit/architecture}/*')],
     },
     test: { command: 'make test', tests: GROUPS.default },
     integration: { command: 'queue', tests: INTEGRATION, reads: PACKAGES },

@@ -1,168 +1,134 @@
-// Runs tests in several Mocha processes at a time. Tests with `(timed)` in their title check a time, so they run
-// afterwards, alone. Prints each result as it arrives, then the failures, then one line: `N passed, N failed`.
+// Runs the tests of groups or suites with `mocha --parallel`. Tests with `(timed)` in their title check a time, so they
+// run afterwards, alone. The last line is `N passed, N failed`.
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { availableParallelism, cpus, uptime } from 'node:os';
+import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
+import { availableParallelism, tmpdir, uptime } from 'node:os';
+import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { type Batch, durationKey, planBatches, recordDurations } from './batches.js';
-import { GROUPS, mentions, type Part, type Prerequisite, unmatchedAlternatives } from './groups.js';
+import { GROUPS, mentions, type Part } from './groups.js';
 import { SUITES } from './lists.js';
 
-const JOBS = Number(process.env['JOBS']);
-/** Many tests mostly wait, so processes are added up to the maximum while this much of a core is idle. */
-const IDLE_CORES = 0.5;
-const MIN_PROCESSES = JOBS || availableParallelism();
-const MAX_PROCESSES = JOBS || 2 * availableParallelism() + 1;
-const SAMPLE_MS = 3_000;
+/** One more than the cores, because many tests mostly wait. */
+const JOBS = Number(process.env['JOBS']) || availableParallelism() + 1;
 /** Servers on PostgreSQL pause their grants after a larger jump. */
 const CLOCK_JUMP_MS = 100;
 const WITH_SDKS = ['../scripts/tools/with-sdks', '../scripts/tools/with-java'];
 const TIMED = /\(timed\)/;
 const SUMMARY = /^(\d+) passed, (\d+) failed$/;
-const DURATION = /^DURATION (\S+) (\S+)$/;
-const TITLE = 'TITLE ';
 
-/** A process that has started, and its output. */
-interface Run {
-  readonly name: string;
-  readonly child: ChildProcess;
-  readonly lines: string[];
-  readonly clockJumpsMs: number[];
-  passed: number;
-  failed: number;
-  hasEnded: boolean;
+/** Mocha reports a file only when it ends, so each of its processes names its current test in a file here. */
+const RUNNING_TESTS = mkdtempSync(join(tmpdir(), 'holdfast-running-'));
+const children = new Map<ChildProcess, string>();
+/** The first line of each failure, to repeat after the last batch. */
+const failures: string[] = [];
+const total = { passed: 0, failed: 0 };
+
+async function execute(name: string, [program = '', ...args]: readonly string[], env?: Part['env']): Promise<void> {
+  console.log(`-- ${name}`);
+  const child = spawn(program, args, {
+    stdio: ['ignore', 'pipe', 'inherit'],
+    env: { ...process.env, ...env, RUNNING_TESTS },
+  });
+  children.set(child, name);
+  let [passed, failed] = [0, 0];
+  createInterface(child.stdout).on('line', (line) => {
+    const summary = SUMMARY.exec(line);
+    if (summary) [passed, failed] = [Number(summary[1]), Number(summary[2])];
+    else console.log(line);
+    if (line.startsWith('FAILED ')) failures.push(line);
+  });
+  const [code, signal] = await once(child, 'close');
+  children.delete(child);
+  if (code !== 0 && failed === 0) {
+    failures.push(`FAILED ${name}: ended with ${signal ?? code}`);
+    failed = 1;
+  }
+  total.passed += passed;
+  total.failed += failed;
 }
 
-const runs: Run[] = [];
-const durations: Record<string, number> = {};
-/** The full titles of the tests that have run, for the parts that select by title. */
-const selected = new Map<Part, string[]>();
-
-async function execute(name: string, [program = '', ...args]: readonly string[], part?: Part): Promise<void> {
-  const titles = part && selected.get(part);
-  const env = { ...process.env, ...part?.env, ...(titles && { PRINT_TITLES: '1' }) };
-  const child = spawn(program, args, { stdio: ['ignore', 'pipe', 'pipe'], env });
-  const run: Run = { name, child, lines: [], clockJumpsMs: [], passed: 0, failed: 0, hasEnded: false };
-  const label = `[${runs.push(run)}]`;
-  console.log(`${label} == ${name}`);
-  const take = (line: string): void => {
-    const [summary, duration] = [SUMMARY.exec(line), DURATION.exec(line)];
-    if (summary) [run.passed, run.failed] = [Number(summary[1]), Number(summary[2])];
-    else if (titles && line.startsWith(TITLE)) titles.push(line.slice(TITLE.length));
-    else if (duration && part) {
-      const key = durationKey(part, String(duration[1]));
-      durations[key] = (durations[key] ?? 0) + Number(duration[2]);
-    } else if (line !== '') {
-      run.lines.push(line);
-      console.log(`${label} ${line}`);
-    }
-  };
-  for (const stream of [child.stdout, child.stderr]) createInterface(stream).on('line', take);
-  const [code] = await once(child, 'close');
-  // A process that crashed has reported no failure.
-  if (code !== 0) run.failed ||= 1;
-  run.hasEnded = true;
+/** Joins the parts that have the same settings, for one run of Mocha each. Those that need the SDKs come last. */
+function toBatches(parts: readonly Part[]): readonly Part[] {
+  const groups = Map.groupBy(parts, ({ env, titles, needs }) =>
+    JSON.stringify([env, titles?.source, needs === 'sdks']),
+  );
+  return [...groups.values()]
+    .map((group) => ({ ...group[0], files: group.flatMap(({ files }) => files) }))
+    .filter(({ files }) => files.length > 0)
+    .sort((a, b) => Number(a.needs === 'sdks') - Number(b.needs === 'sdks'));
 }
 
-function runMocha({ part, files }: Batch, kind: 'timed' | 'untimed'): Promise<void> {
-  const grep = `^(?${kind === 'timed' ? '=' : '!'}.*${TIMED.source}).*(?:${part.titles?.source ?? ''})`;
-  const mocha = ['../node_modules/.bin/mocha', ...files, '--grep', grep];
-  // A batch may have only timed tests, or only tests for releases that are not selected. But titles must match.
-  if (part.titles === undefined || kind === 'timed') mocha.push('--no-fail-zero');
-  const name = files.length > 3 ? `${files[0]} and ${files.length - 1} more` : files.join(' ');
-  return execute(name, part.needs === 'sdks' ? [...WITH_SDKS, ...mocha] : mocha, part);
+function runMocha({ files, titles, env = {}, needs }: Part, kind: 'timed' | 'untimed'): Promise<void> {
+  // The features share servers, so one process loads them all.
+  const specs = new Set(files.map((file) => (file.startsWith('e2e/features/') ? 'e2e/features/all.ts' : file)));
+  const grep = `^(?${kind === 'timed' ? '=' : '!'}.*${TIMED.source}).*(?:${titles?.source ?? ''})`;
+  const mocha = ['../node_modules/.bin/mocha', ...specs, '--grep', grep];
+  if (kind === 'untimed' && specs.size > 1) mocha.push('--parallel', '--jobs', String(JOBS));
+  // A file may have only timed tests, or only tests for releases that are not selected. But titles must match.
+  if (titles === undefined || kind === 'timed') mocha.push('--no-fail-zero');
+  const name = [
+    ...Object.entries(env).map((entry) => entry.join('=')),
+    ...(kind === 'timed' ? ['the timed tests of'] : []),
+    files.length > 1 ? `${files.length} files` : files[0],
+  ].join(' ');
+  return execute(name, needs === 'sdks' ? [...WITH_SDKS, ...mocha] : mocha, env);
 }
 
-/** Builds what the batches need, and adds it to `ready`. After a failure, the tests name what they miss. */
-async function prepare(batches: readonly Batch[], ready: Set<Prerequisite>): Promise<void> {
-  const needed = batches.flatMap(({ part }) => part.needs ?? []);
-  if (needed.length > 0) await execute('the releases', ['../scripts/releases/build-releases']);
-  ready.add('releases');
-  if (needed.includes('sdks')) await execute('the SDKs', [...WITH_SDKS, '../scripts/compile/build-sdk-workers']);
-  ready.add('sdks');
-}
-
-async function measureIdleCores(): Promise<number> {
-  const idleMs = (): number => cpus().reduce((sum, { times }) => sum + times.idle, 0);
-  const before = idleMs();
-  await sleep(SAMPLE_MS, undefined, { ref: false });
-  return (idleMs() - before) / SAMPLE_MS;
-}
-
-/** Records when the machine's clock jumps ahead, because that can fail the running tests. */
+/** Reports when the machine's clock jumps ahead, because that can fail the running tests. */
 async function watchClock(): Promise<never> {
   for (;;) {
     // The readings of the uptime enclose those of the clock, so that a delay between them is not taken for a jump.
     const [startSeconds, startMs] = [uptime(), Date.now()];
     await sleep(1_000, undefined, { ref: false });
     const jumpMs = Math.round(Date.now() - startMs - (uptime() - startSeconds) * 1_000);
-    if (jumpMs <= CLOCK_JUMP_MS) continue;
-    for (const run of runs.filter(({ hasEnded }) => !hasEnded)) run.clockJumpsMs.push(jumpMs);
+    if (jumpMs > CLOCK_JUMP_MS) console.log(`The machine's clock jumped ahead by ${jumpMs} ms, which can fail tests.`);
   }
 }
 
-async function runQueue(batches: readonly Batch[]): Promise<void> {
-  const waiting = new Set(batches);
-  const running = new Set<Promise<unknown>>();
-  const track = (work: Promise<void>): void => {
-    const tracked: Promise<unknown> = work.then(() => running.delete(tracked));
-    running.add(tracked);
-  };
-  const ready = new Set<Prerequisite>();
-  track(prepare(batches, ready));
-  let hasIdleCore = false;
-  while (waiting.size > 0) {
-    const next = [...waiting].find(({ part }) => part.needs === undefined || ready.has(part.needs));
-    if (next !== undefined && running.size < (hasIdleCore ? MAX_PROCESSES : MIN_PROCESSES)) {
-      waiting.delete(next);
-      track(runMocha(next, 'untimed'));
-      hasIdleCore = false;
-    } else {
-      hasIdleCore = (await Promise.race([measureIdleCores(), Promise.race(running).then(() => 0)])) >= IDLE_CORES;
-    }
+/** Names the tests during which a process has crashed or is still running. */
+function printUnfinishedTests(): void {
+  for (const file of readdirSync(RUNNING_TESTS).map((name) => join(RUNNING_TESTS, name))) {
+    const activity = readFileSync(file, 'utf8');
+    if (activity !== '') console.log(`UNFINISHED ${activity}`);
   }
-  await Promise.all(running);
-}
-
-function report(): void {
-  for (const { name, lines, clockJumpsMs } of runs.filter(({ failed }) => failed > 0)) {
-    const first = lines.findIndex((line) => /^ +\d+ failing$/.test(line));
-    console.log(['', `Failures in ${name}:`, ...lines.slice(first < 0 ? -20 : first)].join('\n'));
-    for (const ms of clockJumpsMs) console.log(`The machine's clock jumped ahead by ${ms} ms during these tests.`);
-  }
-  const stale = [...selected].flatMap(([{ files, titles }, ran]) =>
-    (titles ? unmatchedAlternatives(titles, ran) : []).map((pattern) => `/${pattern}/ selects no test of ${files}`),
-  );
-  for (const line of stale) console.log(`FAILED ${line}`);
-  const total = (count: 'passed' | 'failed'): number => runs.reduce((sum, run) => sum + run[count], 0);
-  const failed = total('failed') + stale.length || (total('passed') === 0 ? 1 : 0);
-  console.log(`${total('passed')} passed, ${failed} failed`);
-  process.exitCode = failed === 0 ? 0 : 1;
 }
 
 function interrupt(): never {
-  for (const { name, child, lines } of runs.filter(({ hasEnded }) => !hasEnded)) {
-    console.log(`UNFINISHED ${name}, after: ${lines.at(-1)}`);
-    child.kill();
-  }
+  for (const name of children.values()) console.log(`UNFINISHED ${name}`);
+  printUnfinishedTests();
+  // On this signal, Mocha also ends its workers.
+  for (const child of children.keys()) child.kill('SIGINT');
   process.exit(130);
 }
 
+process.on('exit', () => rmSync(RUNNING_TESTS, { recursive: true, force: true }));
+process.on('SIGINT', interrupt).on('SIGTERM', interrupt);
 const parts = process.argv.slice(2).flatMap((name) => {
   const found = SUITES[name]?.tests ?? GROUPS[name as keyof typeof GROUPS];
   if (found !== undefined) return found;
   console.error(`unknown group: ${name}; choose from ${Object.keys(GROUPS).join(', ')}`);
   return process.exit(2);
 });
-process.on('SIGINT', interrupt).on('SIGTERM', interrupt);
-for (const part of parts) if (part.titles !== undefined) selected.set(part, []);
-const batches = planBatches(parts);
+const batches = toBatches(parts);
 void watchClock();
-await runQueue(batches);
+
+// After a failed build, the tests name what they miss.
+if (parts.some(({ needs }) => needs)) await execute('building the releases', ['../scripts/releases/build-releases']);
+const sdks =
+  parts.some(({ needs }) => needs === 'sdks') &&
+  execute('building the SDKs', [...WITH_SDKS, '../scripts/compile/build-sdk-workers']);
+for (const batch of batches) {
+  if (batch.needs === 'sdks') await sdks;
+  await runMocha(batch, 'untimed');
+}
 for (const batch of batches) {
   const files = batch.files.filter((file) => mentions(file, TIMED));
   if (files.length > 0) await runMocha({ ...batch, files }, 'timed');
 }
-if (process.env['RECORD']) recordDurations(durations);
-report();
+for (const line of failures) console.log(line);
+printUnfinishedTests();
+if (total.passed === 0) total.failed ||= 1;
+console.log(`${total.passed} passed, ${total.failed} failed`);
+process.exitCode = total.failed === 0 ? 0 : 1;

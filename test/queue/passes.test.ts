@@ -20,7 +20,7 @@ describe('the inputs of the suites', () => {
   });
 
   it('include a Go test only where it is run or published', () => {
-    const expected = [...ALWAYS, 'integration', 'other-sdks', 'install-libraries'];
+    const expected = [...ALWAYS, 'integration', 'install-libraries'];
     expect(readers('sdks/go/keeper_test.go')).to.have.members(expected);
   });
 

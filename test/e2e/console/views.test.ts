@@ -47,7 +47,7 @@ describe('the console at three replicas on Redis', () => {
     rmSync(directory, { recursive: true });
   });
 
-  it('shows empty and loading states, in light and dark, under a strict content security policy', async () => {
+  it('shows empty and loading states, in light and dark, under a strict content security policy (nightly)', async () => {
     const page = await open('locks');
     await page.getByText('No locks are held').waitFor();
     const background = () => page.evaluate('getComputedStyle(document.documentElement).backgroundColor');
@@ -93,7 +93,7 @@ describe('the console at three replicas on Redis', () => {
     await shared.getByText('No lock matches').waitFor();
   });
 
-  it('opens on the totals, the most contended and oldest locks, losses and failing checks', async () => {
+  it('opens on the totals, the most contended and oldest locks, losses and failing checks (nightly)', async () => {
     const [early, late, waiter] = [await connect('early'), await connect('late'), await connect('waiter')];
     await early.acquire('z/oldest');
     await Promise.all(Array.from({ length: 600 }, (_, index) => late.acquire(`a/${index}`)));
@@ -115,7 +115,7 @@ describe('the console at three replicas on Redis', () => {
     await rowsOf(team, 'Findings').getByText('only the jobs and idempotency keys that you may inspect').waitFor();
   });
 
-  it('counts and draws a client without a session once, and shows the waits that time out', async () => {
+  it('counts and draws a client without a session once, and shows the waits that time out (nightly)', async () => {
     const locks = new LockClient(deployment.httpUrl, { name: 'go-worker', token: ADMIN.token });
     const client = await connect('node-worker');
     await client.acquire('slow/first');
@@ -140,7 +140,7 @@ describe('the console at three replicas on Redis', () => {
     }
   });
 
-  it('tells pods apart in the graph, and fits a phone without breaking short words', async () => {
+  it('tells pods apart in the graph, and fits a phone without breaking short words (nightly)', async () => {
     const name = 'tenants/3f2b8c1e-7a4d-4e9b-b1c2-9d8e7f6a5b4c/invoices/1001';
     const pods = ['x2k4p/1', 'q9z7m/1', 'a-sidecar-of-the-same-pod/1', 'b-sidecar-of-the-same-pod/1'];
     for (const pod of pods)
@@ -162,7 +162,7 @@ describe('the console at three replicas on Redis', () => {
     }
   });
 
-  it('says so when the timeline gets no events', async () => {
+  it('says so when the timeline gets no events (nightly)', async () => {
     await (await connect('quiet')).acquire('buffered');
     const page = await open('locks');
     await page.route('**/Watch', (route) => route.abort());
@@ -172,7 +172,7 @@ describe('the console at three replicas on Redis', () => {
   });
 
   for (const isHidden of [true, false]) {
-    it(`pauses a refused tab ${isHidden ? 'while it is hidden' : 'for two minutes if it is visible'}`, async () => {
+    it(`pauses a refused tab ${isHidden ? 'while it is hidden' : 'for two minutes if it is visible'} (nightly)`, async () => {
       const name = `refused/${isHidden}`;
       await (await connect('forgetful')).acquire(name);
       const page = await open('locks');
@@ -287,7 +287,7 @@ describe('the console at three replicas on Redis', () => {
     expect(await rowsOf(page, 'Last holders').last().innerText()).to.match(/stuck.*released/s);
   });
 
-  it('lets an identity without admin look but not change, and hides what it may not inspect', async () => {
+  it('lets an identity without admin look but not change, and hides what it may not inspect (nightly)', async () => {
     const client = await connect('owner');
     await client.acquire('team/a');
     await client.acquire('secret');
@@ -310,7 +310,7 @@ describe('the console at three replicas on Redis', () => {
     }
   });
 
-  it('shows the latest tick of each job, and the recent ticks of one', async () => {
+  it('shows the latest tick of each job, and the recent ticks of one (nightly)', async () => {
     const client = await connect('biller');
     const catchUp = { withinMs: 3_600_000, since: new Date(0) };
     const firstMs = Date.now() - 600_000;
@@ -331,7 +331,7 @@ describe('the console at three replicas on Redis', () => {
     await eventually(PATIENCE_MS, 'the second page', async () => (await rows.count()) === 5 || undefined);
   });
 
-  it('shows the exit code of a finished command', async () => {
+  it('shows the exit code of a finished command (nightly)', async () => {
     await (await connect('cron')).once('exits/night', {}, () => ({ exitCode: 3 }));
     const page = await open('idempotency?prefix=exits');
     await page.getByRole('link', { name: 'Show finished records' }).click();
@@ -340,7 +340,7 @@ describe('the console at three replicas on Redis', () => {
       .waitFor();
   });
 
-  it('gives a settled tick a result, which tells it from a finished run', async () => {
+  it('gives a settled tick a result, which tells it from a finished run (nightly)', async () => {
     const key = 'holdfast-job/settled@8199999999999';
     await unknownOutcome(key);
     const page = await open('idempotency?prefix=holdfast-job');
@@ -385,7 +385,7 @@ describe('the console at three replicas on Redis', () => {
     expect(await client.once('settle/again', {}, () => 1)).to.deep.equal({ result: 1, replayed: false });
   });
 
-  it('keeps the record of a command whose result arrives while the dialog is open', async () => {
+  it('keeps the record of a command whose result arrives while the dialog is open (nightly)', async () => {
     const call = async (method: string, request: object): Promise<Record<string, unknown>> => {
       const headers = { authorization: `Bearer ${ADMIN.token}`, 'content-type': 'application/json' };
       const url = `${deployment.httpUrl}/holdfast.v1.IdempotencyService/${method}`;
@@ -407,7 +407,7 @@ describe('the console at three replicas on Redis', () => {
     expect(await client.once('late', {}, () => 2)).to.deep.equal({ result: 1, replayed: true });
   });
 
-  it('warns of an unknown outcome in the overview', async () => {
+  it('warns of an unknown outcome in the overview (nightly)', async () => {
     await unknownOutcome('blocked/1');
     const page = await open('');
     await rowsOf(page, 'Findings')
@@ -415,7 +415,7 @@ describe('the console at three replicas on Redis', () => {
       .waitFor();
   });
 
-  it('draws who waits for whom across replicas, and marks only the deadlock', async () => {
+  it('draws who waits for whom across replicas, and marks only the deadlock (nightly)', async () => {
     await startWorkload((options) => deployment.connect({ ...options, token: ADMIN.token }));
     const page = await open('waits');
     await page.locator('.edge.deadlocked').nth(3).waitFor({ state: 'attached' });
@@ -429,7 +429,7 @@ describe('the console at three replicas on Redis', () => {
   });
 
   // The last two tests each leave a replica dead.
-  it('shows replicas, the quorum, a quarantine countdown and findings', async () => {
+  it('shows replicas, the quorum, a quarantine countdown and findings (nightly)', async () => {
     const page = await open('health');
     await rowsOf(page, 'Replicas').filter({ hasText: 'serving' }).nth(2).waitFor();
     await page.getByText('Voting nodes: 3 of 3').waitFor();
@@ -450,7 +450,7 @@ describe('the console at three replicas on Redis', () => {
     await page.getByRole('link', { name: /^\d+ Leases$/ }).waitFor();
   });
 
-  it('greys out its data while its server is frozen or down, and recovers', async () => {
+  it('greys out its data while its server is frozen or down, and recovers (nightly)', async () => {
     await (await deployment.connect({ token: ADMIN.token }, deployment.replica(0).address)).acquire('outage');
     const server = deployment.replica(2);
     const page = await open('lock?name=outage', ADMIN, server.httpUrl);

@@ -112,20 +112,20 @@ describe(`the check of ${PAGE}`, function () {
   }
 
   for (const [fault, { message, replace, scenario }] of Object.entries(FAULTS)) {
-    it(`refuses a copy that ${fault}`, async () => {
+    it(`refuses a copy that ${fault} (nightly)`, async () => {
       const { code, stdout, stderr } = await checkCopy(scenario, replace);
       expect(code, stdout + stderr).to.equal(1);
       expect(stdout).to.match(message);
     });
   }
 
-  it('accepts a copy that reports a held lock in its own words, and prints a traceback', async () => {
+  it('accepts a copy that reports a held lock in its own words, and prints a traceback (nightly)', async () => {
     const text = "info.reason === 'HELD' ? (console.error('Traceback'), 'taken') : details);";
     const { code, stdout, stderr } = await checkCopy('longer than its TTL', ["'', details);", `'', ${text}`]);
     expect(code, stdout + stderr).to.equal(0);
   });
 
-  it('neither accepts nor refuses a copy that libfaketime does not reach, breaks or stops', async () => {
+  it('neither accepts nor refuses a copy that libfaketime does not reach, breaks or stops (nightly)', async () => {
     const unreached = await shell(checkOnly('wall clock').replace(' node ', ' env -u LD_PRELOAD node '));
     const step = 'Date.now() < performance.timeOrigin || now() >= deadline';
     const stopped = await checkCopy('wall clock', ['now() >= deadline', step]);

@@ -78,6 +78,10 @@ const mocha = new Mocha({ reporter: Reporter, bail: true, timeout: 3 * PATIENCE_
 for (const file of FILES) mocha.addFile(join(import.meta.dirname, `${file}.test.ts`));
 mocha.grep(new RegExp(`^(?!.*(${OMITTED.source})).*${only.replace(/\W/g, '\\$&')}`));
 await mocha.loadFilesAsync();
+// The tag means nothing to the author of a client.
+mocha.suite.eachTest((test) => {
+  test.title = test.title.replace(' (nightly)', '');
+});
 // Without this, an interrupted check would skip the exit handlers, which stop PostgreSQL and remove its files.
 for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => process.exit(130));
 

@@ -167,20 +167,20 @@ describe('the Java SDK', function () {
       junit(SPRING_TESTS, [await libraries('boot,boot-redis')]));
   });
 
-  it('keeps concurrent JPA increments only in the orders that the guide recommends', async () =>
+  it('keeps concurrent JPA increments only in the orders that the guide recommends (nightly)', async () =>
     junit(['IncrementsTest'], [await libraries('boot')]));
 
-  it("gives a cron expression the ticks of Spring's scheduler, or refuses it", async () =>
+  it("gives a cron expression the ticks of Spring's scheduler, or refuses it (nightly)", async () =>
     junit(['SpringCronTest'], [await libraries('boot')]));
 
-  it('works with Spring Boot 3.5', async () =>
+  it('works with Spring Boot 3.5 (nightly)', async () =>
     junit(
       [...SPRING_TESTS, 'IncrementsTest', 'SpringCronTest'],
       [await libraries('boot,boot-redis', '-Dboot.version=3.5.16')],
     ));
 
   for (const [boot, ...flags] of [['4'], ['3.5', '-Dboot.version=3.5.16']]) {
-    it(`keeps the rules of transactions without open-in-view on Boot ${boot}`, async () =>
+    it(`keeps the rules of transactions without open-in-view on Boot ${boot} (nightly)`, async () =>
       junit(
         [...JPA_TESTS, 'IncrementsTest'],
         [await libraries('boot,boot-redis', ...flags)],
@@ -188,14 +188,14 @@ describe('the Java SDK', function () {
       ));
   }
 
-  it('works without Unsafe', () => junit(CLIENT_TESTS, [], ['--sun-misc-unsafe-memory-access=deny']));
+  it('works without Unsafe (nightly)', () => junit(CLIENT_TESTS, [], ['--sun-misc-unsafe-memory-access=deny']));
 
   for (const [grpc, protobuf] of [
     ['1.60.0', '3.25.1'],
     ['1.86.0', '4.26.1'],
     ['1.86.0', '4.37.1'],
   ]) {
-    it(`works beside gRPC ${grpc} and protobuf ${protobuf}`, async () =>
+    it(`works beside gRPC ${grpc} and protobuf ${protobuf} (nightly)`, async () =>
       junit(
         ['CoexistenceTest'],
         [await libraries('grpc', `-Dgrpc.version=${grpc}`, `-Dprotobuf.version=${protobuf}`)],

@@ -65,12 +65,12 @@ client = holdfast.Client(sys.argv[2])`;
     await passes([], { TEST_DATABASE: database.url }).finally(() => database.stop());
   }).timeout(SUITE_MS);
 
-  it('passes the tests of its features over HTTP too', async () => {
+  it('passes the tests of its features over HTTP too (nightly)', async () => {
     const features = ['test_locks', 'test_once', 'test_lifetime', 'test_watches', 'test_timeline.BlockingSteps'];
     await passes([...features, 'test_cancellation', 'test_interruptions'], { TEST_SERVER: server.httpUrl });
   }).timeout(SUITE_MS);
 
-  it('passes the tests of its transports and locks with the oldest supported grpcio and protobuf', async () => {
+  it('passes the tests of its transports and locks with the oldest supported grpcio and protobuf (nightly)', async () => {
     await passes(
       ['test_transports', 'test_stream', 'test_locks', 'test_once', 'test_watches'],
       pathWith(OLDEST_DEPENDENCIES),
@@ -85,7 +85,7 @@ client = holdfast.Client(sys.argv[2])`;
     }).timeout(SUITE_MS);
   }
 
-  it('runs the example, whose replicas share a job and finish a run at shutdown', async () => {
+  it('runs the example, whose replicas share a job and finish a run at shutdown (nightly)', async () => {
     const options = { cwd: ROOT, env: { ...process.env, HOLDFAST_SERVER: server.address, EVERY_MS: '600' } };
     const [first, second] = [1, 2].map(() => new PythonProgram(['examples/python/report.py'], options)) as [
       PythonProgram,
@@ -99,14 +99,14 @@ client = holdfast.Client(sys.argv[2])`;
     expect(ticks).to.deep.equal([...new Set(ticks)]);
   });
 
-  it("runs the example on the package's page", async () => {
+  it("runs the example on the package's page (nightly)", async () => {
     const page = 'sdks/python/README.md';
     const { text = '' } = blocksOf(page, pageText(page)).find(({ language }) => language === 'python') ?? {};
     const output = await new PythonProgram(['-c', text.replace('localhost:7420', server.address)]).finish();
     expect(output).to.match(/^(writing invoice \d with token \d+\n){3}$/);
   });
 
-  it('verifies the server name from the environment in place of the host', async () => {
+  it('verifies the server name from the environment in place of the host (nightly)', async () => {
     const authority = new CertificateAuthority();
     const { cert, key } = authority.issue('server', { names: 'DNS:locks.test' });
     const secured = await startServer({ args: ['--tls-cert', cert, '--tls-key', key, '--http-listen', '127.0.0.1:0'] });
@@ -126,12 +126,12 @@ result = [answer(address, name) for address in addresses for name in ("locks.tes
     }
   });
 
-  it('can be imported lazily', async () => {
+  it('can be imported lazily (nightly)', async () => {
     const program = new PythonProgram(['-X', 'lazy_imports=all', '-c', 'import holdfast; print(holdfast.Done(1))']);
     expect(await program.finish()).to.include('Done');
   });
 
-  it('exchanges pickles with the previous release', async () => {
+  it('exchanges pickles with the previous release (nightly)', async () => {
     const prelude = `import datetime, pickle, sys
 from holdfast import *
 at, holder = datetime.datetime(2026, 1, 1, tzinfo=datetime.UTC), NameHolder("ada", "", "1", 7)

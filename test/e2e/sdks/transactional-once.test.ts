@@ -509,7 +509,7 @@ describe("once in the caller's transaction,", () => {
   });
 
   for (const { env, isPooled, language, mavenFlags = [], stacks = STACKS[language], title } of SETUPS) {
-    describe(`in ${title},`, () => {
+    describe(`in ${title}${isPooled ? '' : ' (nightly)'},`, () => {
       let bouncer: PgBouncer | undefined;
       let caller: Caller;
 

@@ -2,9 +2,9 @@ import type { Store } from '../deployment.js';
 import { FeatureDeployment } from './feature-deployment.js';
 
 const TITLES: Readonly<Record<Store, string>> = {
-  embedded: 'one embedded server',
+  embedded: 'one embedded server (nightly)',
   postgres: 'three replicas behind nginx on PostgreSQL',
-  redis: 'three replicas behind nginx on Redis',
+  redis: 'three replicas behind nginx on Redis (nightly)',
 };
 
 /** One top-level suite per store. It starts the deployment that the features of all files share. */
