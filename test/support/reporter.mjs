@@ -1,3 +1,4 @@
+import { relative } from 'node:path';
 import Mocha from 'mocha';
 
 const SLOWEST = 5;
@@ -27,8 +28,55 @@ export const mochaHooks = {
   },
 };
 
-/** Mocha's `spec` reporter, the slowest tests, what failed, and one last line for scripts: `N passed, N failed`. */
-export default class SummaryReporter extends Mocha.reporters.Spec {
+/** Prints a line for each file when it ends, and then its failures in full. */
+class FileReporter extends Mocha.reporters.Base {
+  /** @type {string | undefined} */
+  #file;
+  #passes = 0;
+  /** @type {Mocha.Test[]} */
+  #failures = [];
+
+  /**
+   * @param {Mocha.Runner} runner
+   * @param {Mocha.MochaOptions} options
+   */
+  constructor(runner, options) {
+    super(runner, options);
+    runner.on('pass', (test) => {
+      this.#enter(test.file);
+      this.#passes += 1;
+    });
+    runner.on('fail', (test) => {
+      // A root hook has no file, and belongs to the one before it.
+      this.#enter(test.file ?? this.#file);
+      this.#failures.push(test);
+    });
+    // In a parallel run, each file has a root suite of its own.
+    runner.on('suite end', (suite) => suite.root && this.#print());
+    runner.on('end', () => this.#print());
+  }
+
+  /** @param {string | undefined} file */
+  #enter(file) {
+    if (file !== this.#file) this.#print();
+    this.#file = file;
+  }
+
+  #print() {
+    const name = this.#file === undefined ? 'outside a file' : relative('.', this.#file);
+    if (this.#failures.length > 0) {
+      console.log(`not ok  ${name} (${this.#passes} passed, ${this.#failures.length} failed)`);
+      Mocha.reporters.Base.list(this.#failures);
+    } else if (this.#passes > 0) console.log(`ok      ${name} (${this.#passes})`);
+    [this.#file, this.#passes, this.#failures] = [undefined, 0, []];
+  }
+}
+
+/**
+ * Prints each test, or with `QUIET` each file. Then it prints the slowest tests, what failed, and one last line for
+ * scripts: `N passed, N failed`.
+ */
+export default class SummaryReporter extends (process.env['QUIET'] ? FileReporter : Mocha.reporters.Spec) {
   /**
    * @param {Mocha.Runner} runner
    * @param {Mocha.MochaOptions} options

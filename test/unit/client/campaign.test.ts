@@ -3,6 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { type Client, ClientClosedError, InvalidArgumentError, type Lease, LeaseLostError } from '@holdfast/client';
 import { startTestServer, type TestServer } from '@holdfast/testing';
 import { expect } from 'chai';
+import { CaughtWarnings } from '#support/client/caught-warnings.js';
 import { rejectionOf } from '#support/client/harness.js';
 
 describe('campaign', () => {
@@ -35,7 +36,7 @@ describe('campaign', () => {
   });
 
   it('rejoins once a second while the guard refuses its terms, and says so', async () => {
-    const warned = once(process, 'warning');
+    using warnings = new CaughtWarnings();
     let terms = 0;
     const call = client.campaign('leader', (term) => {
       terms += 1;
@@ -45,7 +46,8 @@ describe('campaign', () => {
     expect(terms).to.equal(3);
     await Promise.all([call, holdfast.advance(1_000)]);
     expect(terms).to.equal(4);
-    expect(String(await warned)).to.match(/term lost: .* stale token/);
+    expect(warnings.messages).to.have.length(3);
+    expect(warnings.messages[0]).to.match(/term lost: .* stale token/);
   });
 
   it('reports errors to onError, resigns, and rejoins after a delay that grows until a term lasts', async () => {

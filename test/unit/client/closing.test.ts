@@ -2,6 +2,7 @@ import { once } from 'node:events';
 import type { Client, Lease } from '@holdfast/client';
 import { startTestServer, type TestServer } from '@holdfast/testing';
 import { expect } from 'chai';
+import { CaughtWarnings } from '#support/client/caught-warnings.js';
 import { rejectionOf } from '#support/client/harness.js';
 
 describe('a client that is closing', () => {
@@ -76,6 +77,7 @@ describe('a client that is closing', () => {
     ] as const) {
       const when = `${isInTime ? 'it has ended' : 'it expires'}, with a grace period of ${finishWithinMs} ms`;
       it(`keeps the lock of ${form} until ${when} (S1)`, async () => {
+        using warnings = new CaughtWarnings();
         const [other, gate] = [await kit.connect(), new EventTarget()];
         const isHeld = async (name: string): Promise<boolean> => (await other.holders(name)).length > 0;
         let [name, signal] = ['', new AbortController().signal];
@@ -93,11 +95,14 @@ describe('a client that is closing', () => {
         expect(await isHeld(name)).to.equal(!isInTime);
         await kit.advance(31_000);
         expect(await isHeld(name)).to.equal(false);
+        // The work returns an event, which `once` cannot record.
+        expect(warnings.codes).to.deep.equal(form === 'once' ? ['HOLDFAST_RESULT_MISSING'] : []);
       });
     }
   }
 
   it('keeps the lock of running work through a reconnection, and frees it when its holder releases it', async () => {
+    using warnings = new CaughtWarnings();
     const other = await kit.connect();
     const work = async (lease: Lease): Promise<void> => {
       const closed = client.close();
@@ -109,6 +114,7 @@ describe('a client that is closing', () => {
     };
     await client.campaign('work', work);
     expect([await other.holders('work'), client.state]).to.deep.equal([[], 'closed']);
+    expect(warnings.codes).to.deep.equal(['HOLDFAST_LEASE_LOST']);
   });
 
   const stops: Record<string, (lease: Lease, kept: AbortSignal) => unknown> = {

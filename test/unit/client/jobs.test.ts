@@ -5,6 +5,7 @@ import type { Client, PartitionFunction, PartitionOptions } from '@holdfast/clie
 import { type Clock, connectInProcess } from '@holdfast/client/in-process';
 import { InProcessServer } from '@holdfast/server/in-process';
 import { expect } from 'chai';
+import { CaughtWarnings } from '#support/client/caught-warnings.js';
 import { outcomeOf } from '#support/client/harness.js';
 import { pageText } from '#support/markdown-blocks.js';
 import { digestOf, GroupView } from '../../../client/src/jobs/partition-group.js';
@@ -128,6 +129,7 @@ describe('a scheduled tick', () => {
   });
 
   it('is left to others by a replica with options that the server refuses', async () => {
+    using warnings = new CaughtWarnings();
     const { client, network } = await replica();
     for (const wrong of [{ ttlMs: 600_000 }, { ttlMs: 5 }, { maxHoldMs: 5 }, { maxHoldMs: 1.5 }]) {
       const at = new Date(clock.wallMs() + 1);
@@ -140,6 +142,7 @@ describe('a scheduled tick', () => {
       for (const error of await Promise.all(refused)) expect(error).to.include(Object.keys(wrong)[0]);
       expect(await client.runScheduled('job', { at }, String)).to.include({ ran: true });
     }
+    expect(new Set(warnings.codes)).to.deep.equal(new Set(['HOLDFAST_JOB_INVALID']));
   });
 
   it('runs if a graceful close begins at any step after it was due', async () => {

@@ -9,6 +9,7 @@ import {
 } from '@holdfast/client';
 import { startTestServer, type TestServer } from '@holdfast/testing';
 import { expect } from 'chai';
+import { CaughtWarnings } from '#support/client/caught-warnings.js';
 import { rejectionOf } from '#support/client/harness.js';
 import { VirtualClock } from '../../../testing/src/virtual-clock.js';
 
@@ -66,12 +67,14 @@ describe('schedule', () => {
       });
 
       it('runs only the latest tick after a long run', async () => {
+        using warnings = new CaughtWarnings();
         const { open, opened } = gate();
         void start({ ...times, catchUp }, () => opened);
         await holdfast.advance(3 * MINUTE_MS);
         open();
         await holdfast.advance(MINUTE_MS);
         expect(ran).to.deep.equal([0, 3, 4]);
+        expect(warnings.codes).to.deep.equal(['HOLDFAST_TICK_SKIPPED', 'HOLDFAST_TICK_SKIPPED']);
       });
 
       it('warns of a tick behind a hung run as soon as it can no longer start', async () => {
@@ -127,6 +130,7 @@ describe('schedule', () => {
   }
 
   it('does not start a tick without a record once the next one is due', async () => {
+    using warnings = new CaughtWarnings();
     const seconds: number[] = [];
     calls.push(client.schedule('fast', { everyMs: 1_000 }, (_, at) => seconds.push(at.getUTCSeconds())));
     await holdfast.advance(500);
@@ -136,6 +140,7 @@ describe('schedule', () => {
     await holdfast.advance(5_000);
     expect(seconds[0]).to.equal(30);
     expect(seconds[1]).to.be.at.least(35);
+    expect(warnings.codes).to.deep.equal(['HOLDFAST_TICK_SKIPPED']);
   });
 
   it('asks ahead, keeps its ticks while no server answers, and reports that every minute', async () => {

@@ -10,6 +10,7 @@ import {
 } from '@holdfast/client';
 import { startTestServer, type TestServer } from '@holdfast/testing';
 import { expect } from 'chai';
+import { CaughtWarnings } from '#support/client/caught-warnings.js';
 import { rejectionOf } from '#support/client/harness.js';
 
 const DAY_MS = 86_400_000;
@@ -45,6 +46,7 @@ describe('the test server', () => {
   });
 
   it('reports the holders of a name, and fails while the client is cut off', async () => {
+    using warnings = new CaughtWarnings();
     const { id, token } = await holdfast.hold('orders/42', { by: 'worker', value: 'host-1' });
     const holder = { clientName: 'worker', value: 'host-1', token, mode: 'exclusive', slot: undefined };
     const holders = await client.holders('orders/42');
@@ -58,6 +60,7 @@ describe('the test server', () => {
     const failure = rejectionOf(client.holders('pool'));
     await holdfast.advance(60_000);
     expect(await failure).to.be.instanceOf(UnavailableError);
+    expect(warnings.codes).to.deep.equal(['HOLDFAST_LEASE_LOST']);
   });
 
   it('expires a single lease', async () => {
@@ -90,6 +93,7 @@ describe('the test server', () => {
   });
 
   it('delivers watch events while its clock stands still', async () => {
+    using warnings = new CaughtWarnings();
     const leaders = client.observe('scheduler');
     const next = async (): Promise<string | undefined> => (await leaders.next()).value?.value;
     expect(await next()).to.equal(undefined);
@@ -100,6 +104,8 @@ describe('the test server', () => {
       expect(await next()).to.equal(undefined);
     }
     await leaders.return();
+    await holdfast.close();
+    expect(warnings.codes).to.deep.equal(['HOLDFAST_LEASE_LOST', 'HOLDFAST_LEASE_LOST']);
   });
 
   it('fails a watch that cannot resynchronise in time, on a broken or a silent connection', async () => {

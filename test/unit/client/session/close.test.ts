@@ -1,5 +1,6 @@
 import { inspect } from 'node:util';
 import { expect } from 'chai';
+import { CaughtWarnings } from '#support/client/caught-warnings.js';
 import { ClientHarness, outcomeOf, rejectionOf } from '#support/client/harness.js';
 import { readFailure } from '../../../../client/src/transport/failure-details.js';
 import { wireStatus } from '../../../../server/src/rpc/failure-status.js';
@@ -187,11 +188,13 @@ describe('client: close', () => {
     { finishWithinMs: Infinity, reason: 'deploy' },
   ]) {
     it(`keeps the grace period of ${inspect(options)}`, async () => {
+      using warnings = new CaughtWarnings();
       const harness = await ClientHarness.connected();
       const { lease, id } = await harness.hold('r');
       void harness.client.close(options);
       await harness.heartbeat(5_000, 30_000, id);
       expect(lease.state).to.equal('held');
+      expect(warnings.codes).to.deep.equal('closeTimeoutMs' in options ? ['HOLDFAST_ARGUMENT_IGNORED'] : []);
     });
   }
 
