@@ -106,7 +106,7 @@ test-robustness: queue ## run short loads with faults, and a selection of the in
 test-packaging: queue ## pack the npm packages, and use them outside the checkout
 test-sdks: queue ## test the Python, Go and Java SDKs, also against real servers; installs their toolchains
 
-# The groups of one make command share one run of Mocha, which keeps the cores busy.
+# The groups of one make command share a queue, which keeps the cores busy.
 queue: tools build
 	@exec scripts/test $(QUEUED)
 

@@ -34,22 +34,21 @@ const { stores, simulation, sweep, e2e, sdks, robustness, packaging, sentinel } 
 
 /** The tag of a test that the integration suite leaves to the nightly list, although it runs the test's file. */
 export const NIGHTLY = /\(nightly\)/;
-const NOT_NIGHTLY = new RegExp(`^(?!.*${NIGHTLY.source})`);
+export const NOT_NIGHTLY = new RegExp(`^(?!.*${NIGHTLY.source})`);
 
-// The long files come first, so that no process is still busy long after the others.
 const INTEGRATION: readonly Part[] = [
   ...[
-    part('e2e/{features/*,examples/generated-client}'),
+    part('e2e/features/*', { staysTogether: true }),
+    part('e2e/{examples/generated-client,console/views}'),
     ...sweep,
     ...packaging,
-    part('e2e/{{cli,client,server,security,idempotency}/*,manual/!(demo),console/views,operations/dashboard}'),
+    part('e2e/{{cli,client,server,security,idempotency}/*,manual/!(demo),operations/dashboard}', { needs: 'releases' }),
     part('e2e/{upgrades/!(deferred-flush|library-migration|once-upgrade),jobs/job-{states,recovery}}', {
       needs: 'releases',
     }),
     part('simulation/{checkers/*,fuzz/!(corpus),determinism,client-timeline}'),
     ...stores,
-    part('e2e/sdks/{java,python,scenarios}', { needs: 'sdks' }),
-    part('e2e/sdks/{go-modules,record-faults,transactional-once}', { needs: 'sdks' }),
+    part('e2e/sdks/{java,python,scenarios,go-modules,record-faults,transactional-once}', { needs: 'sdks' }),
   ].map((each) => ({ ...each, titles: NOT_NIGHTLY })),
   // In this seed, announcing an older waiter ends the reason to hold back a request.
   part('simulation/simulation', { env: { SEEDS: '1', FIRST_SEED: '441640152' } }),
@@ -113,7 +112,7 @@ export const LISTS: Readonly<Record<'merge' | 'nightly' | 'release', Readonly<Re
   merge: {
     lint: {
       command: 'make --keep-going --jobs --output-sync lint lint-python lint-go lint-java',
-      tests: [part('{queue,unit/architecture}/*')],
+      tests: [part('queue/*')],
     },
     test: { command: 'make test', tests: GROUPS.default },
     integration: { command: 'queue', tests: INTEGRATION, reads: PACKAGES },

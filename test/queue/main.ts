@@ -1,24 +1,30 @@
-// Runs the tests of groups or suites with `mocha --parallel`. Tests with `(timed)` in their title check a time, so they
-// run afterwards, alone. The last line is `N passed, N failed`.
+// Runs tests in several Mocha processes at a time. Tests with `(timed)` in their title check a time, so they run
+// afterwards, alone. The last line is `N passed, N failed`.
+// `mocha --parallel` has a fixed number of processes and knows no durations, which made the integration suite slower.
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
-import { availableParallelism, tmpdir, uptime } from 'node:os';
+import { availableParallelism, cpus, tmpdir, uptime } from 'node:os';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { GROUPS, mentions, type Part } from './groups.js';
-import { SUITES } from './lists.js';
+import { type Batch, planBatches } from './batches.js';
+import { GROUPS, mentions, type Part, type Prerequisite } from './groups.js';
+import { NOT_NIGHTLY, SUITES } from './lists.js';
 
-/** One more than the cores, because many tests mostly wait. */
-const JOBS = Number(process.env['JOBS']) || availableParallelism() + 1;
+const JOBS = Number(process.env['JOBS']);
+/** Many tests mostly wait, so processes are added up to the maximum while this much of a core is idle. */
+const IDLE_CORES = 0.5;
+const MIN_PROCESSES = JOBS || availableParallelism();
+const MAX_PROCESSES = JOBS || 2 * availableParallelism() + 1;
+const SAMPLE_MS = 3_000;
 /** Servers on PostgreSQL pause their grants after a larger jump. */
 const CLOCK_JUMP_MS = 100;
 const WITH_SDKS = ['../scripts/tools/with-sdks', '../scripts/tools/with-java'];
 const TIMED = /\(timed\)/;
 const SUMMARY = /^(\d+) passed, (\d+) failed$/;
 
-/** Mocha reports a file only when it ends, so each of its processes names its current test in a file here. */
+/** The output has only the files that have ended, so each Mocha process names its current test in a file here. */
 const RUNNING_TESTS = mkdtempSync(join(tmpdir(), 'holdfast-running-'));
 const children = new Map<ChildProcess, string>();
 /** The first line of each failure, to repeat after the last batch. */
@@ -49,31 +55,58 @@ async function execute(name: string, [program = '', ...args]: readonly string[],
   total.failed += failed;
 }
 
-/** Joins the parts that have the same settings, for one run of Mocha each. Those that need the SDKs come last. */
-function toBatches(parts: readonly Part[]): readonly Part[] {
-  const groups = Map.groupBy(parts, ({ env, titles, needs }) =>
-    JSON.stringify([env, titles?.source, needs === 'sdks']),
-  );
-  return [...groups.values()]
-    .map((group) => ({ ...group[0], files: group.flatMap(({ files }) => files) }))
-    .filter(({ files }) => files.length > 0)
-    .sort((a, b) => Number(a.needs === 'sdks') - Number(b.needs === 'sdks'));
-}
-
-function runMocha({ files, titles, env = {}, needs }: Part, kind: 'timed' | 'untimed'): Promise<void> {
-  // The features share servers, so one process loads them all.
-  const specs = new Set(files.map((file) => (file.startsWith('e2e/features/') ? 'e2e/features/all.ts' : file)));
+function runMocha({ part, files }: Batch, kind: 'timed' | 'untimed'): Promise<void> {
+  const { titles, env = {}, needs } = part;
   const grep = `^(?${kind === 'timed' ? '=' : '!'}.*${TIMED.source}).*(?:${titles?.source ?? ''})`;
-  const mocha = ['../node_modules/.bin/mocha', ...specs, '--grep', grep];
-  if (kind === 'untimed' && specs.size > 1) mocha.push('--parallel', '--jobs', String(JOBS));
-  // A file may have only timed tests, or only tests for releases that are not selected. But titles must match.
-  if (titles === undefined || kind === 'timed') mocha.push('--no-fail-zero');
+  const mocha = ['../node_modules/.bin/mocha', ...files, '--grep', grep];
+  // A batch may have only timed tests, or only tests for releases that are not selected. But titles must match.
+  if (titles === undefined || titles === NOT_NIGHTLY || kind === 'timed') mocha.push('--no-fail-zero');
   const name = [
     ...Object.entries(env).map((entry) => entry.join('=')),
     ...(kind === 'timed' ? ['the timed tests of'] : []),
-    files.length > 1 ? `${files.length} files` : files[0],
+    files.length > 1 ? `${files[0]} and ${files.length - 1} more` : files[0],
   ].join(' ');
   return execute(name, needs === 'sdks' ? [...WITH_SDKS, ...mocha] : mocha, env);
+}
+
+/** Builds what the batches need, and adds it to `ready`. After a failure, the tests name what they miss. */
+async function prepare(batches: readonly Batch[], ready: Set<Prerequisite>): Promise<void> {
+  const needed = batches.flatMap(({ part }) => part.needs ?? []);
+  if (needed.length > 0) await execute('building the releases', ['../scripts/releases/build-releases']);
+  ready.add('releases');
+  if (needed.includes('sdks'))
+    await execute('building the SDKs', [...WITH_SDKS, '../scripts/compile/build-sdk-workers']);
+  ready.add('sdks');
+}
+
+async function measureIdleCores(): Promise<number> {
+  const idleMs = (): number => cpus().reduce((sum, { times }) => sum + times.idle, 0);
+  const before = idleMs();
+  await sleep(SAMPLE_MS, undefined, { ref: false });
+  return (idleMs() - before) / SAMPLE_MS;
+}
+
+async function runQueue(batches: readonly Batch[]): Promise<void> {
+  const waiting = new Set(batches);
+  const running = new Set<Promise<unknown>>();
+  const track = (work: Promise<void>): void => {
+    const tracked: Promise<unknown> = work.then(() => running.delete(tracked));
+    running.add(tracked);
+  };
+  const ready = new Set<Prerequisite>();
+  track(prepare(batches, ready));
+  let hasIdleCore = false;
+  while (waiting.size > 0) {
+    const next = [...waiting].find(({ part }) => part.needs === undefined || ready.has(part.needs));
+    if (next !== undefined && running.size < (hasIdleCore ? MAX_PROCESSES : MIN_PROCESSES)) {
+      waiting.delete(next);
+      track(runMocha(next, 'untimed'));
+      hasIdleCore = false;
+    } else {
+      hasIdleCore = (await Promise.race([measureIdleCores(), Promise.race(running).then(() => 0)])) >= IDLE_CORES;
+    }
+  }
+  await Promise.all(running);
 }
 
 /** Reports when the machine's clock jumps ahead, because that can fail the running tests. */
@@ -98,8 +131,7 @@ function printUnfinishedTests(): void {
 function interrupt(): never {
   for (const name of children.values()) console.log(`UNFINISHED ${name}`);
   printUnfinishedTests();
-  // On this signal, Mocha also ends its workers.
-  for (const child of children.keys()) child.kill('SIGINT');
+  for (const child of children.keys()) child.kill();
   process.exit(130);
 }
 
@@ -111,18 +143,9 @@ const parts = process.argv.slice(2).flatMap((name) => {
   console.error(`unknown group: ${name}; choose from ${Object.keys(GROUPS).join(', ')}`);
   return process.exit(2);
 });
-const batches = toBatches(parts);
+const batches = planBatches(parts);
 void watchClock();
-
-// After a failed build, the tests name what they miss.
-if (parts.some(({ needs }) => needs)) await execute('building the releases', ['../scripts/releases/build-releases']);
-const sdks =
-  parts.some(({ needs }) => needs === 'sdks') &&
-  execute('building the SDKs', [...WITH_SDKS, '../scripts/compile/build-sdk-workers']);
-for (const batch of batches) {
-  if (batch.needs === 'sdks') await sdks;
-  await runMocha(batch, 'untimed');
-}
+await runQueue(batches);
 for (const batch of batches) {
   const files = batch.files.filter((file) => mentions(file, TIMED));
   if (files.length > 0) await runMocha({ ...batch, files }, 'timed');
