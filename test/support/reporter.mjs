@@ -12,22 +12,6 @@ const MESSAGE_LENGTH = 600;
  */
 const run = process[Symbol.for('holdfast.test-run')] ?? summarizedOnExit();
 
-// A parallel worker sends errors as JSON. A bigint in one, such as a fencing token, would lose the file's whole report.
-const send = process.send?.bind(process);
-if (send !== undefined) {
-  const replace = (_, value) => (typeof value === 'bigint' ? `${value}n` : value);
-  process.send = (message) => send(JSON.parse(JSON.stringify(message, replace)));
-}
-
-/** @type {Mocha.RootHookObject} */
-export const mochaHooks = {
-  afterEach() {
-    // A parallel worker sends only the enumerable properties of an error.
-    const error = this.currentTest?.err;
-    if (error?.cause !== undefined) Reflect.defineProperty(error, 'cause', { value: error.cause, enumerable: true });
-  },
-};
-
 /** Prints a line for each file when it ends, and then its failures in full. */
 class FileReporter extends Mocha.reporters.Base {
   /** @type {string | undefined} */
@@ -51,8 +35,6 @@ class FileReporter extends Mocha.reporters.Base {
       this.#enter(test.file ?? this.#file);
       this.#failures.push(test);
     });
-    // In a parallel run, each file has a root suite of its own.
-    runner.on('suite end', (suite) => suite.root && this.#print());
     runner.on('end', () => this.#print());
   }
 
@@ -96,27 +78,25 @@ export default class SummaryReporter extends (process.env['QUIET'] ? FileReporte
       const message = String(error?.message ?? error).slice(0, MESSAGE_LENGTH);
       failed.push(`FAILED ${test.fullTitle()}: ${message.replaceAll('\n', '\n  ')}`);
     });
-    // A parallel run ends once more for each file that crashed or failed to load.
     runner.on('end', () => {
       slow.sort((a, b) => b.tookMs - a.tookMs);
-      for (const { title, tookMs } of slow.splice(0).slice(0, SLOWEST)) {
+      for (const { title, tookMs } of slow.slice(0, SLOWEST)) {
         console.log(`  ${(tookMs / 1_000).toFixed(1)} s  ${title}`);
       }
-      for (const line of failed.splice(0)) console.log(line);
+      for (const line of failed) console.log(line);
     });
   }
 }
 
 /**
  * Prints the summary on exit, so that it comes last and appears even if a file fails to load. A run also fails if it
- * ends early.
+ * ends early or the process does not exit by itself.
  */
 function summarizedOnExit() {
   /** @type {{ stats?: Mocha.Stats }} */
   const run = {};
   process[Symbol.for('holdfast.test-run')] = run;
   process.on('exit', (code) => {
-    if (send !== undefined) return; // a parallel worker
     if (run.stats === undefined && code === 0) return; // another reporter was asked for
     const { passes = 0, failures = 0 } = run.stats ?? {};
     const failed = failures === 0 && (code !== 0 || run.stats?.end === undefined) ? 1 : failures;
