@@ -77,6 +77,10 @@ function exitSoon(): void {
   process.once('beforeExit', () => process.exit());
   const timer = setTimeout(() => {
     console.error(`tests are over, but still open: ${process.getActiveResourcesInfo().join(', ')}`);
+    // Mocha's exit handler sets the code to the number of failed tests, so this one must come after it.
+    process.once('exit', () => {
+      process.exitCode = 1;
+    });
     process.exit(1);
   }, EXIT_GRACE_MS);
   timer.unref();
