@@ -300,6 +300,14 @@ describe('the control scripts of a Redis node', () => {
       expect(await greatest('2-b')).to.include({ greatestTtlMs: 60_000 });
     });
 
+    it('forget an old TTL with which a server polled before the record, unlike an independent node', async () => {
+      await pollIn('1-a', 'one', 90_000);
+      await install(tagIn('1-a', 'one'));
+      await redis.client.hset(bookkeeping('ttls'), '90000', '1');
+      expect((await pollIn('1-a', 'two')).outcome).to.include({ greatestTtlMs: 60_000 });
+      expect((await poll('two')).outcome).to.include({ greatestTtlMs: 90_000 });
+    });
+
     it('refuse a batch that arrives after its deadline', async () => {
       const { status } = await pollIn('1-a', 'one');
       const batch = { operation: 'extend', entries: [], expectedStamps: { [rig.node.id]: status.stamp } } as const;

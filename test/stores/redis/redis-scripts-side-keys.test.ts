@@ -1,6 +1,7 @@
 import { expect } from 'chai';
 import {
   ballotKey,
+  bookkeeping,
   hashOf,
   nextToken,
   nextValue,
@@ -8,10 +9,15 @@ import {
   passing,
   TTL_MS,
   tokenOf,
+  wantKey,
 } from '#support/redis-entries.js';
 import { NodeRig } from '#support/redis-node-rig.js';
 import { type RedisServer, startRedis } from '#support/redis-server.js';
-import { lockValue, sharedValue } from '../../../server/src/store/redlock/coordinator/nodes/redis-node.js';
+import {
+  type LockValue,
+  lockValue,
+  sharedValue,
+} from '../../../server/src/store/redlock/coordinator/nodes/redis-node.js';
 
 const KEY = 'holdfast:default:lock:orders/42';
 
@@ -115,6 +121,47 @@ describe('the keys beside a lock on a Redis node', () => {
     await rig.vote('acquire', nodeEntry(KEY, sharedValue(nextValue(hashOf('b2')))));
     expect(await rig.vote('extend', { key: KEY, value, expiryMs: TTL_MS, isShared: true })).to.include({
       kind: 'missing',
+    });
+  });
+
+  describe('with a reader that has expired', () => {
+    const share = (value, expiryMs) => rig.vote('acquire', nodeEntry(KEY, sharedValue(value), { expiryMs }));
+    const extend = (value) => rig.vote('extend', { key: KEY, value, expiryMs: TTL_MS, isShared: true });
+    const lines = async () => (await redis.client.get(KEY))?.match(/\w+:\d+/g);
+    let expired: LockValue;
+    let live: LockValue;
+    let nowUs: number;
+
+    beforeEach(async () => {
+      [expired, live] = ['a1', 'b2'].map((digits) => nextValue(hashOf(digits)));
+      await share(expired, TTL_MS);
+      await share(live, 4 * TTL_MS);
+      // The node's time never falls below that of its last grant.
+      nowUs = nextToken(2 * TTL_MS);
+      await redis.client.set(bookkeeping('now'), nowUs);
+    });
+
+    it('do not let it extend, although the index still lists it', async () => {
+      expect(await extend(expired)).to.include({ kind: 'missing' });
+    });
+
+    it('drop it at the next change', async () => {
+      await extend(live);
+      expect(await lines()).to.deep.equal([live]);
+    });
+
+    it('leave it out of a rebuilt index, which expires with the lock', async () => {
+      await redis.client.del(`${KEY}\0r`);
+      await extend(expired);
+      expect(await lines()).to.deep.equal([live]);
+      for (const key of [KEY, `${KEY}\0r`]) expect(await redis.client.pttl(key)).to.be.within(2 * TTL_MS, 4 * TTL_MS);
+    });
+
+    it('tell the waiters when the last other reader leaves', async () => {
+      await redis.client.mset(bookkeeping('want'), '1', wantKey(KEY), `server-2 1 ${nowUs}\n`);
+      const vote = await rig.vote('release', { key: KEY, values: [live], tombstone: 0 });
+      expect(vote).to.deep.equal({ kind: 'released', wanted: true });
+      expect(await redis.client.exists(KEY, `${KEY}\0r`)).to.equal(0);
     });
   });
 
