@@ -229,6 +229,21 @@ describe('the control scripts of a Redis node', () => {
     expect(last).to.deep.include({ hasV1Servers: true, seenByOthers: [] });
   });
 
+  it('drop reports of reachable members that are old or from the future', async () => {
+    const { clockUs } = (await poll('one')).status;
+    await redis.client.hset(bookkeeping('sights'), 'a s2', clockUs - 6e6, 'b s2', clockUs + 600e6);
+    expect((await poll('two')).outcome).to.deep.include({ seenByOthers: [] });
+  });
+
+  it('keep the TTL of 0.1.0 for a new tag only while a server of that release runs', async () => {
+    for (const greatestTtlMs of [60_000, 90_000]) {
+      await redis.client.flushall();
+      await redis.client.set(bookkeeping('ttl'), '90000');
+      if (greatestTtlMs === 90_000) await redis.client.set(bookkeeping('adm'), 'any');
+      expect((await poll('one')).outcome).to.include({ greatestTtlMs });
+    }
+  });
+
   describe('for a group', () => {
     const SENTINELS = 's1,s2,s3';
     const tagIn = (term: string, nonce: string) => nodeTag(nonce, { ...facts, primary: { host: 'a', port: 1, term } });
@@ -262,6 +277,12 @@ describe('the control scripts of a Redis node', () => {
       expect(await nonceAfter('three', { confirmedWithinMs: 800_000 })).to.equal('one');
       expect(await nonceAfter('four', { confirmedWithinMs: 500_000 })).to.equal('four');
       expect(await nonceAfter('five', { confirmedWithinMs: 500_000 })).to.equal('four');
+    });
+
+    it('store no confirmation that is ahead of the clock', async () => {
+      const confirmedUs = (await pollIn('1-a', 'one')).status.clockUs + 600e6;
+      await nonceAfter('two', { confirmedUs });
+      expect(Number((await redis.client.get(bookkeeping('tenure')))?.split(' ')[1])).to.be.below(confirmedUs);
     });
 
     it('take the last poll for the confirmation of a tag that only servers of 0.9.0 have used', async () => {

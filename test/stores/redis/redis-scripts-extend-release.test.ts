@@ -165,6 +165,12 @@ describe('operations on an existing lock on a Redis node', () => {
       expect(await redis.client.get(ballotKey(KEY))).to.equal('1000');
     });
 
+    it('raises the bound on all expiries, which a quarantine waits for', async () => {
+      const notAfterUs = soonUs();
+      await rig.vote('repair', { ...entry, notAfterUs });
+      expect(Number(await redis.client.get(bookkeeping('until')))).to.be.at.least(notAfterUs);
+    });
+
     it('keeps a higher ballot that is unchanged since it was read', async () => {
       await redis.client.set(ballotKey(KEY), '5000', 'PX', 60_000);
       const vote = await rig.vote('repair', { ...entry, ballot: 5_000, notAfterUs: soonUs() });

@@ -145,6 +145,11 @@ describe('the keys beside a lock on a Redis node', () => {
       expect(await extend(expired)).to.include({ kind: 'missing' });
     });
 
+    it('leave it out of a read', async () => {
+      const { leases } = await rig.vote('read', { key: KEY });
+      expect(leases.map(({ value }) => value)).to.deep.equal([sharedValue(live)]);
+    });
+
     it('drop it at the next change', async () => {
       await extend(live);
       expect(await lines()).to.deep.equal([live]);
@@ -163,6 +168,29 @@ describe('the keys beside a lock on a Redis node', () => {
       expect(vote).to.deep.equal({ kind: 'released', wanted: true });
       expect(await redis.client.exists(KEY, `${KEY}\0r`)).to.equal(0);
     });
+  });
+
+  it('count a waiter only while its marker is recent and not from the future', async () => {
+    const nowUs = nextToken(TTL_MS);
+    for (const [ageUs, wanted] of [
+      [-1, false],
+      [399_999, true],
+      [400_000, false],
+    ] as const) {
+      const value = nextValue();
+      await redis.client.mset(KEY, value, wantKey(KEY), `server-2 1 ${nowUs - ageUs}\n`);
+      await redis.client.mset(bookkeeping('now'), nowUs, bookkeeping('want'), '1');
+      expect(await rig.vote('release', { key: KEY, values: [value], tombstone: 0 }), `${ageUs}`).to.include({ wanted });
+    }
+  });
+
+  it('let forget tell the waiters', async () => {
+    const [nowUs, from] = [nextToken(TTL_MS), rig.events.length];
+    const key = `${KEY}/stuck`;
+    await redis.client.mset(key, 'somebody', wantKey(key), `server-2 1 ${nowUs}\n`);
+    await redis.client.mset(bookkeeping('now'), nowUs, bookkeeping('want'), '1');
+    await rig.vote('forget', { key, longerThanMs: -1 });
+    await rig.waitForEvent((event) => event.kind === 'released' && event.key === key, from);
   });
 
   it('mark a waiter at each slot of a semaphore only if none is free', async () => {
