@@ -15,7 +15,7 @@ const OPTIONAL = /^(\.github|examples|ops|sdks|test\/(?!support|queue)\w+)\//;
 const QUOTED_PATH = /(?<=['"`])(?:#?[\w.-]+\/[\w./-]*|[\w.-]+\.\w+)(?=['"`]|\$\{)/g;
 const CODE = /\.(ts|mjs|cjs)$/;
 /** The code that runs before the tests of any suite. */
-const SHARED_CODE = ['support/bundle-programs.mjs', 'support/leak-check.ts'];
+const SHARED_CODE = ['support/bundle-programs.mjs', 'support/leak-check.ts', 'support/property-seed.mjs'];
 
 /** The variables with which make and the scripts select tests. */
 const SCRIPT_VARIABLES = ['ALL_RELEASES', 'MAKEFLAGS', 'MOCHA_OPTIONS', 'MUTANTS', 'SDK_SUITE', 'TESTS'];

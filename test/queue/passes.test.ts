@@ -153,6 +153,8 @@ describe('a pass', () => {
 
   it('does not hold while a variable selects other tests', () => {
     expect(why({ FIRST_SEED: '1' })).to.equal('FIRST_SEED is set');
+    expect(why({ PROPERTY_SEED: '2' })).to.equal('PROPERTY_SEED is set');
+    expect(why({ RUNS: '1' }, SUITES.random)).to.equal('RUNS is set');
     expect(why({ TESTS: 'unit/a.test.ts' })).to.equal('TESTS is set');
     expect(why({ PATH: '/bin', HOME: '/' })).to.equal(undefined);
   });

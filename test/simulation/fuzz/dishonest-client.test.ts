@@ -12,8 +12,8 @@ import { DishonestClient } from './trust/dishonest-client.js';
 import { HonestCaller, HonestSession, RED_NAMES } from './trust/honest-team.js';
 import { SharedService } from './trust/shared-service.js';
 
-const FIRST_SEED = Number(process.env.PROPERTY_SEED ?? 1);
-const RUNS = Number(process.env.RUNS ?? 60);
+const FIRST_SEED = Number(process.env['PROPERTY_SEED'] ?? 1);
+const RUNS = Number(process.env['RUNS'] ?? 60);
 const STEPS = 70;
 /** These are random or shared by all names, so they differ between the runs. */
 const IDS = ['leaseId', 'token', 'tokens', 'push', 'sessionId'];
