@@ -110,8 +110,12 @@ export class WaitGraph {
     if (enclosingLeases(origin, edges).length === 0) return undefined;
     /** Breadth-first search state: each lease reached, with the wait and the previous lease that led to it. */
     const cameBy = new Map<LeaseRequest, { readonly wait: Wait; readonly under: LeaseRequest | undefined }>();
+    /** A resource's holders block a wait all together or not at all, so a second wait would reach no new one. */
+    const followed = new Set<Resource>();
     const follow = (wait: ResourceWait, under?: LeaseRequest): void => {
+      if (followed.has(wait.resource)) return;
       for (const holder of this.blockersOf(wait)) {
+        followed.add(wait.resource);
         if (holder !== wait.request && !cameBy.has(holder)) cameBy.set(holder, { wait: { ...wait, holder }, under });
       }
     };

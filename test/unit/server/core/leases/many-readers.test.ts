@@ -4,6 +4,7 @@ import { CoreRig, hash, type ManualClient, request } from '#support/core-rig.js'
 import { RestartableServer } from '#support/restartable-server.js';
 import { resource } from '#support/stores/store-entries.js';
 import { UnaryLockCaller } from '#support/unary-lock-caller.js';
+import { WaitGraph } from '../../../../../server/src/core/deadlocks/wait-graph.js';
 import type { ResumeEntry } from '../../../../../server/src/core/frames.js';
 import { SHARED } from '../../../../../server/src/core/model/lock-kind.js';
 import type { HolderRecord } from '../../../../../server/src/core/ports/index.js';
@@ -28,6 +29,23 @@ function read(client: ManualClient): readonly ResumeEntry[] {
 
 describe('core: many readers of one name', () => {
   afterEach(() => mock.reset());
+
+  it('are visited once in a search for a deadlock, although many waits lead to them', async () => {
+    const rig = new CoreRig();
+    const reader = await rig.client('reader');
+    const [catalog, prices] = ['catalog', 'prices'].map((name) =>
+      NUMBERS.map(() => reader.acquire(name, { isShared: true })),
+    );
+    await rig.clock.settle();
+    const under = (id: number) => ({ waitMs: 10_000, under: [reader.answer('granted', id).leaseId] });
+    for (const id of catalog) reader.acquire('prices', under(id));
+    await rig.clock.settle();
+    const visits = mock.method(WaitGraph.prototype, 'isCurrent').mock;
+    const closing = reader.acquire('catalog', under(prices[READERS - 1]));
+    await rig.clock.settle();
+    expect(reader.answer('failed', closing).failure.reason).to.equal('DEADLOCK');
+    expect(visits.callCount()).to.be.within(READERS, LINEAR);
+  });
 
   describe('after a restart of the embedded store', () => {
     let server: RestartableServer;
