@@ -162,6 +162,18 @@ describe('the keys beside a lock on a Redis node', () => {
       for (const key of [KEY, `${KEY}\0r`]) expect(await redis.client.pttl(key)).to.be.within(2 * TTL_MS, 4 * TTL_MS);
     });
 
+    it('leave it out of the count that limits the readers', async () => {
+      const others = Array.from({ length: 24_998 }, (_, number) => `e${nowUs + TTL_MS * 1_000} c3:${number} 0`);
+      await redis.client.zadd(`${KEY}\0r`, ...others.flatMap((entry) => [0, entry]));
+      expect(await share(nextValue(hashOf('d4')), TTL_MS)).to.include({ kind: 'ok' });
+      expect(await share(nextValue(hashOf('e5')), TTL_MS)).to.include({ kind: 'held' });
+    });
+
+    it('trust no old index of a lock that has no other reader', async () => {
+      await redis.client.set(KEY, `~\n${expired} ${nowUs - 1}\n`, 'KEEPTTL');
+      expect(await extend(live)).to.include({ kind: 'missing' });
+    });
+
     it('tell the waiters when the last other reader leaves', async () => {
       await redis.client.mset(bookkeeping('want'), '1', wantKey(KEY), `server-2 1 ${nowUs}\n`);
       const vote = await rig.vote('release', { key: KEY, values: [live], tombstone: 0 });
