@@ -142,5 +142,6 @@ function openUnnamed(directory: string, flags: number): number {
 
 /** Lets the lease's extensions run between two chunks. */
 function pause(ms: number): Promise<void> {
-  return new Promise((resolve) => new SystemClock().after(ms, resolve));
+  const clock = new SystemClock();
+  return new Promise((resolve) => (ms === 0 ? clock.atTurnEnd(resolve) : clock.after(ms, resolve)));
 }
