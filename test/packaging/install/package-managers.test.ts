@@ -10,7 +10,7 @@ import { artifact, suiteFolder } from './support/dist.js';
 const MANAGERS = {
   npm: ['npm', 'install'],
   'npm 12': ['npx', '--yes', 'npm@12.2.3', 'install', '--allow-git=all'],
-  pnpm: ['npx', '--yes', 'pnpm@12.31.0', 'add'],
+  pnpm: ['npx', '--yes', 'pnpm@12.32.0', 'add'],
   yarn: ['npx', '--yes', 'yarn@1.22.22', 'add'],
 };
 const PAGE = 'docs/reference/platforms.md';

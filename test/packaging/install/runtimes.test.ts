@@ -10,7 +10,7 @@ import { TcpProxy } from '#support/tcp-proxy.js';
 import { artifact, runIn, suiteFolder } from './support/dist.js';
 
 /** The packages with the programs themselves, which `bun` and `deno` would copy in an install script. */
-const PACKAGES = ['@oven/bun-linux-x64@1.5.0', '@deno/linux-x64-glibc@2.9.10'];
+const PACKAGES = ['@oven/bun-linux-x64@1.5.0', '@deno/linux-x64-glibc@2.9.11'];
 /** Deno gets only the permissions that docs/reference/platforms.md names. */
 const RUNTIMES = {
   Bun: ['node_modules/@oven/bun-linux-x64/bin/bun'],
