@@ -18,6 +18,8 @@ import org.hibernate.event.spi.EventSource;
 import org.hibernate.metamodel.mapping.EmbeddableValuedModelPart;
 import org.hibernate.metamodel.mapping.EntityAssociationMapping;
 import org.hibernate.persister.entity.EntityPersister;
+import org.hibernate.persister.entity.UnionSubclassEntityPersister;
+import org.hibernate.type.BasicType;
 import org.hibernate.type.CompositeType;
 import org.hibernate.type.Type;
 import org.jspecify.annotations.Nullable;
@@ -29,7 +31,10 @@ record CachedRow(EventSource session, EntityPersister persister, Object id, Obje
     void lockAndCompare() {
         Object[] remembered = remembered();
         if (remembered != null) {
-            persister.lock(id, null, entity, LockMode.PESSIMISTIC_WRITE, session);
+            // With a table for each class, Hibernate 7 would lock a union, which PostgreSQL refuses.
+            if (!(persister instanceof UnionSubclassEntityPersister)) {
+                persister.lock(id, null, entity, LockMode.PESSIMISTIC_WRITE, session);
+            }
             Object[] row = read(remembered);
             if (row == null || findChanges(row, remembered).length > 0) {
                 throw new StaleEntityException(persister.getEntityName(), id);
@@ -42,6 +47,11 @@ record CachedRow(EventSource session, EntityPersister persister, Object id, Obje
      * fails the write. {@code refresh} would drop pending changes, also those of the entities that it cascades to.
      */
     void reload() {
+        // PostgreSQL reads a large object only in a transaction.
+        if (!session.isTransactionInProgress()
+                && Arrays.stream(persister.getPropertyTypes()).anyMatch(CachedRow::hasLob)) {
+            return;
+        }
         Object[] remembered = remembered();
         Object[] row = remembered == null ? null : read(remembered);
         if (remembered != null && row != null) {
@@ -81,6 +91,12 @@ record CachedRow(EventSource session, EntityPersister persister, Object id, Obje
     private boolean hasCompositeKey(int index) {
         return persister.getAttributeMapping(index) instanceof EntityAssociationMapping association
                 && association.getForeignKeyDescriptor().getKeyPart() instanceof EmbeddableValuedModelPart;
+    }
+
+    private static boolean hasLob(Type type) {
+        return type instanceof CompositeType composite
+                ? Arrays.stream(composite.getSubtypes()).anyMatch(CachedRow::hasLob)
+                : type instanceof BasicType<?> basic && basic.getJdbcType().isLob();
     }
 
     private static boolean isSelectable(Type type) {
