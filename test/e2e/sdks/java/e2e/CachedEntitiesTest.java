@@ -15,6 +15,9 @@ import jakarta.persistence.FetchType;
 import jakarta.persistence.GeneratedValue;
 import jakarta.persistence.GenerationType;
 import jakarta.persistence.Id;
+import jakarta.persistence.Inheritance;
+import jakarta.persistence.InheritanceType;
+import jakarta.persistence.Lob;
 import jakarta.persistence.ManyToOne;
 import jakarta.persistence.OneToMany;
 import java.math.BigDecimal;
@@ -107,8 +110,34 @@ class CachedEntitiesTest extends JpaFixture {
         List<Parcel> contents = new ArrayList<>();
     }
 
+    @Entity(name = "vehicle")
+    @Inheritance(strategy = InheritanceType.TABLE_PER_CLASS)
+    static class Vehicle {
+        @Id
+        String id;
+
+        int trips;
+    }
+
+    @Entity(name = "van")
+    static class Van extends Vehicle {}
+
+    @Entity(name = "letter")
+    static class Letter {
+        @Id
+        String id;
+
+        @Lob
+        String body = "Dear customer";
+
+        int copies;
+    }
+
     @BeforeEach
-    void createTable() {
+    void createTables() {
+        jdbc.execute("create table if not exists vehicle (id text primary key, trips int)");
+        jdbc.execute("create table if not exists van (id text primary key, trips int)");
+        jdbc.execute("create table if not exists letter (id text primary key, body oid, copies int)");
         jdbc.execute("""
                 create table if not exists parcel (id bigserial primary key, scans int, sent timestamptz,
                   price numeric(9, 2), label bytea, note text, created timestamptz, author_id text, tally_id text,
@@ -279,6 +308,40 @@ class CachedEntitiesTest extends JpaFixture {
             commitElsewhere("update parcel set " + change + " where id = ?", parcel.id);
             underLock(() -> cached.scans++);
         });
+    }
+
+    @ParameterizedTest
+    @ValueSource(strings = {"vehicle", "van"})
+    void anUnchangedRowOfATablePerClassIsNoConflict(String table) throws Exception {
+        jdbc.update("insert into " + table + " values (?, 0)", name);
+        service.write(() -> {
+            Vehicle cached = entities.find(Vehicle.class, name);
+            underLock(() -> cached.trips++);
+        });
+        assertThat(jdbc.queryForObject("select trips from " + table + " where id = ?", Integer.class, name))
+                .isEqualTo(1);
+    }
+
+    @Test
+    void aChangedRowOfATablePerClassIsAConflict() {
+        jdbc.update("insert into van values (?, 0)", name);
+        assertStale(() -> {
+            Van cached = entities.find(Van.class, name);
+            commitElsewhere("update van set trips = 10 where id = ?", name);
+            underLock(() -> cached.trips++);
+        });
+    }
+
+    @Test
+    void aLockIsGrantedBetweenTransactionsThatWriteALargeObject() throws Exception {
+        service.write(() -> {
+            var letter = new Letter();
+            letter.id = name;
+            entities.persist(letter);
+        });
+        underLock(() -> service.write(() -> entities.find(Letter.class, name).copies++));
+        assertThat(jdbc.queryForObject("select copies from letter where id = ?", Integer.class, name))
+                .isEqualTo(1);
     }
 
     @Test
