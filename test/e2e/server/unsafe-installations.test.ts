@@ -235,7 +235,9 @@ describe('an installation that is known to be unsafe', () => {
 
     itWith(V0_16, 'stops an upgrade before its migration', async () => {
       const args = await flagsFor('postgres');
-      await (await deployment.launch({ args, program: V0_16.program })).kill('SIGTERM');
+      const old = await deployment.launch({ args, program: V0_16.program });
+      await canGrant(old);
+      await old.kill('SIGTERM');
       await addStandby();
       await expectRefusal(args, CHOICE, [[], ['--check'], ['migrate'], ['migrate', '--print']]);
       const [schema] = await sql('select max(version) from holdfast.migrations');
