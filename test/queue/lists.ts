@@ -52,6 +52,8 @@ const INTEGRATION: readonly Part[] = [
   ].map((each) => ({ ...each, titles: NOT_NIGHTLY })),
   // In this seed, announcing an older waiter ends the reason to hold back a request.
   part('simulation/simulation', { env: { SEEDS: '1', FIRST_SEED: '441640152' } }),
+  // In this seed, the quorum needs the votes of machines that have replaced others.
+  part('simulation/simulation', { env: { SEEDS: '1', FIRST_SEED: '41656042' } }),
   ...Object.values(SEED_RANGES).map((first) =>
     part('simulation/simulation', { env: { SEEDS: '4', FIRST_SEED: String(first) } }),
   ),

@@ -118,12 +118,12 @@ class RedlockDeployment implements SimDeployment {
     if (scenario.isRebuilt) this.recoveryMs += REBUILT_MS;
     const cluster: Cluster = { ...parts, servers: this.servers, redises: this.#redises, settings };
     this.#memory = new MemoryFaults(cluster);
+    let replacements = 0;
     const members = new MemberFaults(cluster, {
       replaced: (node, address) => {
-        const machine = newMachine(
-          `${nodeIdOf(node)} at ${address || 'the same address'}, ${world.nowMs.toFixed()}`,
-          address,
-        );
+        replacements += 1;
+        // A tag has only the start of a process's identity, so a long id would hide restarts.
+        const machine = newMachine(`new-${replacements}`, address);
         machine.witness = this.#watch(machine);
         this.#redises[node] = machine;
         return machine;

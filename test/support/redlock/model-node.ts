@@ -99,7 +99,7 @@ export class ModelNode implements RedisNode, ModelConnection {
     const { witness } = this.redis;
     this.#call<BatchReply<V>>(
       (scripts) => {
-        const run = (): BatchReply<V> => scripts.batch(batch, this.#serverId);
+        const run = (): BatchReply<V> => scripts.batch(batch, this.#serverId, this.id);
         return witness === undefined ? run() : witness.batch(batch, run);
       },
       answered,

@@ -1,3 +1,4 @@
+import type { NodeId } from '../../../server/src/store/redlock/coordinator/nodes/node-state.js';
 import type {
   BatchOperation,
   BatchReply,
@@ -36,9 +37,9 @@ export class NodeScripts {
     );
   }
 
-  batch<V extends BatchOperation>(batch: NodeBatch<V>, serverId: string): BatchReply<V> {
+  batch<V extends BatchOperation>(batch: NodeBatch<V>, serverId: string, nodeId: NodeId): BatchReply<V> {
     const { entries, longestMs } = payloadOf(batch);
-    const args = [entries, serverId, batch.expectedStamps?.[this.redis.id] ?? '', longestMs];
+    const args = [entries, serverId, batch.expectedStamps?.[nodeId] ?? '', longestMs];
     if (batch.notAfterUs !== undefined) args.push(String(batch.notAfterUs));
     return this.#run(batch.operation, args, (reply) => readBatchReply(batch, reply));
   }
