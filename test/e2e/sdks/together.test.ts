@@ -340,12 +340,14 @@ describe('every SDK, together with the others,', () => {
       expect(workers.flatMap((worker) => worker.partitions)).to.deep.equal([]);
     });
 
-    for (const older of sdksWith('partitions', SDKS_AND_RELEASED)) {
+    // The new count needs a worker, and `SDKS` may select only clients without partitions.
+    const newer = sdksWith('partitions');
+    for (const older of newer.length > 0 ? sdksWith('partitions', SDKS_AND_RELEASED) : []) {
       it(`starts a new count only when a worker in ${older} with the old count has left`, async () => {
         const job = { command: 'partitions', names: [`recounted/${older}`], ttl: 20 } as const;
         const old = start(older, { ...job, partitions: 2 });
         await eventually(PATIENCE_MS, 'the old count', () => old.partitions.length === 2 || undefined);
-        const workers = sdksWith('partitions').map((sdk) => start(sdk, { ...job, partitions: 12 }));
+        const workers = newer.map((sdk) => start(sdk, { ...job, partitions: 12 }));
         const owned = (): readonly string[] => workers.flatMap((worker) => worker.partitions);
         const isWaiting = ({ log }: Worker): boolean => log.some((line) => line.includes('worker waiting'));
         await eventually(PATIENCE_MS, 'the warnings', () => workers.every(isWaiting) || undefined);
