@@ -30,8 +30,10 @@ const children = new Map<ChildProcess, string>();
 /** The first line of each failure, to repeat after the last batch. */
 const failures: string[] = [];
 const total = { passed: 0, failed: 0 };
+const batchesWithTests = new Set<Batch>();
 
-async function execute(name: string, [program = '', ...args]: readonly string[], env?: Part['env']): Promise<void> {
+/** Returns the number of tests that have passed or failed. */
+async function execute(name: string, [program = '', ...args]: readonly string[], env?: Part['env']): Promise<number> {
   console.log(`-- ${name}`);
   const child = spawn(program, args, {
     stdio: ['ignore', 'pipe', 'inherit'],
@@ -53,20 +55,19 @@ async function execute(name: string, [program = '', ...args]: readonly string[],
   }
   total.passed += passed;
   total.failed += failed;
+  return passed + failed;
 }
 
-function runMocha({ part, files }: Batch, kind: 'timed' | 'untimed'): Promise<void> {
-  const { titles, env = {}, needs } = part;
+async function runMocha(batch: Batch, files: readonly string[], kind: 'timed' | 'untimed'): Promise<void> {
+  const { titles, env = {}, needs } = batch.part;
   const grep = `^(?${kind === 'timed' ? '=' : '!'}.*${TIMED.source}).*(?:${titles?.source ?? ''})`;
-  const mocha = ['../node_modules/.bin/mocha', ...files, '--grep', grep];
-  // A batch may have only timed tests, or only tests for releases that are not selected. But titles must match.
-  if (titles === undefined || titles === NOT_NIGHTLY || kind === 'timed') mocha.push('--no-fail-zero');
+  const mocha = ['../node_modules/.bin/mocha', ...files, '--grep', grep, '--no-fail-zero'];
   const name = [
     ...Object.entries(env).map((entry) => entry.join('=')),
     ...(kind === 'timed' ? ['the timed tests of'] : []),
     files.length > 1 ? `${files[0]} and ${files.length - 1} more` : files[0],
   ].join(' ');
-  return execute(name, needs === 'sdks' ? [...WITH_SDKS, ...mocha] : mocha, env);
+  if ((await execute(name, needs === 'sdks' ? [...WITH_SDKS, ...mocha] : mocha, env)) > 0) batchesWithTests.add(batch);
 }
 
 /** Builds what the batches need, and adds it to `ready`. After a failure, the tests name what they miss. */
@@ -100,7 +101,7 @@ async function runQueue(batches: readonly Batch[]): Promise<void> {
     const next = [...waiting].find(({ part }) => part.needs === undefined || ready.has(part.needs));
     if (next !== undefined && running.size < (hasIdleCore ? MAX_PROCESSES : MIN_PROCESSES)) {
       waiting.delete(next);
-      track(runMocha(next, 'untimed'));
+      track(runMocha(next, next.files, 'untimed'));
       hasIdleCore = false;
     } else {
       hasIdleCore = (await Promise.race([measureIdleCores(), Promise.race(running).then(() => 0)])) >= IDLE_CORES;
@@ -148,7 +149,12 @@ void watchClock();
 await runQueue(batches);
 for (const batch of batches) {
   const files = batch.files.filter((file) => mentions(file, TIMED));
-  if (files.length > 0) await runMocha({ ...batch, files }, 'timed');
+  if (files.length > 0) await runMocha(batch, files, 'timed');
+  // A batch may have only tests for releases that are not selected. But titles must match a test, timed or not.
+  const { titles = NOT_NIGHTLY } = batch.part;
+  if (titles === NOT_NIGHTLY || batchesWithTests.has(batch)) continue;
+  failures.push(`FAILED ${batch.files.join(', ')}: no title matches ${titles}`);
+  total.failed += 1;
 }
 for (const line of failures) console.log(line);
 printUnfinishedTests();
