@@ -80,13 +80,9 @@ describe('the shipped alerts, fed with the metrics of a real service,', () => {
     async function worksQuietly(): Promise<void> {
       const isWorking = (): boolean => new Set(seen).size === 4 && seen.filter((each) => each === 'report').length > 2;
       await eventually(PATIENCE_MS, 'all kinds of work', () => isWorking() || undefined);
+      const problems = (await scrape()).join().match(/^holdfast_(group_)?wait_problems_total\S+ [1-9].*/gm) ?? [];
+      expect(problems, problems.join('\n')).to.deep.equal([]);
       expect(await alerts()).to.deep.equal([]);
-      expect(
-        (await scrape())
-          .join()
-          .match(/^holdfast_wait_problems_total\S+ [1-9].*/gm)
-          ?.join(),
-      ).to.equal(undefined);
       seen.length = 0;
     }
 
