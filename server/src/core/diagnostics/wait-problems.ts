@@ -36,7 +36,7 @@ interface Cancellation {
  *
  * A wait that timed out or was granted late is counted at once. A cancelled wait is first *pending*, and ends up:
  *
- * - *confirmed*, and counted, when its client makes another request;
+ * - *confirmed*, and counted, when its client makes another request that starts new work;
  * - *retracted*, and taken out of `holdfast doctor`, when its session closes;
  * - *forgotten*, and never counted, when it is too old or too many are pending.
  */
@@ -61,9 +61,8 @@ export class WaitProblems {
       this.#rememberJob(job);
       return;
     }
-    // A closing client still makes the nested requests of the work that it finishes.
-    if (this.#cancellationCount > 0 && !(request.isNested && outcome === 'granted')) this.#confirm(request, nowMs);
     const problem = problemOf(request, outcome, nowMs);
+    if (this.#cancellationCount > 0 && !this.#mayFinishWork(request, problem)) this.#confirm(request, nowMs);
     // `doctor` shows the timeouts of a job too, because it can name the run that hangs.
     if (problem === 'timed_out') this.recent.timedOut(request);
     if (problem === undefined || this.#belongsToJob(resource.key)) return;
@@ -95,6 +94,14 @@ export class WaitProblems {
     const caller = callerOf(request);
     this.#cancellations.getOrInsert(caller, []).push({ atMs, group, retract });
     this.#cancellationCount += 1;
+  }
+
+  /**
+   * Whether a closing client could have sent the request, to run a tick that it has won or to finish nested work. A
+   * nested wait that is given up is the exception, or a leader whose nested calls all give up would never be counted.
+   */
+  #mayFinishWork(request: LeaseRequest, problem: WaitProblem | undefined): boolean {
+    return this.#belongsToJob(request.resource.key) || (request.isNested && problem !== 'gave_up');
   }
 
   /** Counts the cancellations that the request's client made before it sent the request. */

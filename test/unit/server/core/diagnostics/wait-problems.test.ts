@@ -102,17 +102,33 @@ describe('the waits that alerts and doctor report', () => {
     expect([counted(), shown()]).to.deep.equal([[], 0]);
   });
 
-  it('leave out a client that closes, also if it finishes nested work first', async () => {
+  it('include a caller whose nested waits keep ending at its deadline', async () => {
     const outer = waiter.acquire('outer');
-    const ids = [1, 2, 3].map(() => waiter.acquire('a', WAIT));
-    await pass(2_000);
-    for (const requestId of ids.slice(1)) waiter.say({ kind: 'cancel', requestId });
-    waiter.acquire('inner', { perhapsUnder: [waiter.answer('granted', outer).leaseId] });
-    await pass(20_000);
-    waiter.say({ kind: 'close' });
-    await rig.clock.advance(500);
-    expect([counted(), shown()]).to.deep.equal([[], 0]);
+    await pass();
+    const perhapsUnder = [waiter.answer('granted', outer).leaseId];
+    for (let call = 0; call < 3; call += 1) await giveUp({ perhapsUnder });
+    expect([counted(), shown()]).to.deep.equal([['gave_up', 'gave_up'], 3]);
   });
+
+  for (const [last, name, isNested] of [
+    ['gets a nested lock', 'inner', true],
+    ['finds a nested lock held', 'a', true],
+    ['takes the run lock of a tick that it has won', 'report', false],
+    ["takes the lock of a tick's record", 'intent:holdfast-job/report@8199999999999', false],
+  ] as const) {
+    it(`leave out a client that closes, also if it first ${last}`, async () => {
+      const outer = waiter.acquire('outer');
+      waiter.acquire('report/tick/1800000000000');
+      const ids = [1, 2, 3].map(() => waiter.acquire('a', WAIT));
+      await pass(2_000);
+      for (const requestId of ids.slice(1)) waiter.say({ kind: 'cancel', requestId });
+      waiter.acquire(name, { waitMs: 0, perhapsUnder: isNested ? [waiter.answer('granted', outer).leaseId] : [] });
+      await pass(20_000);
+      waiter.say({ kind: 'close' });
+      await rig.clock.advance(500);
+      expect([counted(), shown()]).to.deep.equal([[], 0]);
+    });
+  }
 
   it('leave out a waiter that moves away from a draining server', async () => {
     const open = request('a', { waitMs: 600_000 });
