@@ -10,7 +10,7 @@ export interface Logger {
   dropped(): number;
   /** Writes buffered lines synchronously. A write already in progress may finish later. */
   flush(): void;
-  /** Closes the log. Resolves when every line is written. */
+  /** Closes the log, and discards later lines. Resolves when every earlier line is written. */
   close(): Promise<void>;
 }
 
@@ -67,6 +67,8 @@ export function createLogger(level: LogLevel, format: 'json' | 'pretty'): Logger
     },
     close: () =>
       new Promise((resolve) => {
+        // A timer or a connection can still log, and a write to the ended sink would throw.
+        logger.level = 'silent';
         sink.once('close', resolve);
         sink.once('error', () => resolve());
         sink.end();

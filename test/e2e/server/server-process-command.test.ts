@@ -102,6 +102,13 @@ describe('holdfast-server exit codes and output', () => {
     expect(stderr).to.match(/^holdfast-server: Node\.js 18\.20\.4 is too old: install 26\.0\.0 or later.*\n$/);
   });
 
+  it('exits with 0 after SIGTERM, also if a line comes after the log has been closed', async () => {
+    const late = "data:text/javascript,process.on('exit',()=>console.log('late'))";
+    const server = await startServer({ nodeArgs: ['--import', late] });
+    expect(await server.stop()).to.deep.equal({ code: 0, signal: null });
+    expect(server.logs.at(-1)).to.include({ event: 'stopped' });
+  });
+
   it('exits with 1 when the port is in use, naming the port and the flag', async () => {
     const run1 = await run(
       '--listen',
