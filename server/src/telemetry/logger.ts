@@ -1,4 +1,4 @@
-import { pino } from 'pino';
+import { type DestinationStream, pino } from 'pino';
 import { LOG_EVENTS, type LogEventName, type LogFields, type LogLevel } from './log-events.js';
 
 /** The server's log. Writes are asynchronous: before exiting, await `close`, or call `flush` if there is no time. */
@@ -10,7 +10,7 @@ export interface Logger {
   dropped(): number;
   /** Writes buffered lines synchronously. A write already in progress may finish later. */
   flush(): void;
-  /** Closes the log, and discards later lines. Resolves when every earlier line is written. */
+  /** Closes the log. Resolves when every line is written. After this call, only fatal events are logged. */
   close(): Promise<void>;
 }
 
@@ -49,7 +49,9 @@ export function createLogger(level: LogLevel, format: 'json' | 'pretty'): Logger
     formatters: { level: (label: string) => ({ level: label }) },
     serializers: { error: pino.stdSerializers.err },
   };
-  const logger = pino(options, format === 'json' ? sink : new PrettyLines(sink, isColoured()));
+  const formatted = (to: DestinationStream): DestinationStream =>
+    format === 'json' ? to : new PrettyLines(to, isColoured());
+  let logger = pino(options, formatted(sink));
   return {
     log: (event, fields) => {
       const { level: at, message } = LOG_EVENTS[event];
@@ -67,8 +69,8 @@ export function createLogger(level: LogLevel, format: 'json' | 'pretty'): Logger
     },
     close: () =>
       new Promise((resolve) => {
-        // A timer or a connection can still log, and a write to the ended sink would throw.
-        logger.level = 'silent';
+        // A write to the ended sink would throw, and a crash in the remaining time must still be logged.
+        logger = pino({ ...options, level: 'fatal' }, formatted(pino.destination({ fd: STDERR, sync: true })));
         sink.once('close', resolve);
         sink.once('error', () => resolve());
         sink.end();

@@ -109,6 +109,13 @@ describe('holdfast-server exit codes and output', () => {
     expect(server.logs.at(-1)).to.include({ event: 'stopped' });
   });
 
+  it('exits with 1 and logs the error if it crashes after the log has been closed', async () => {
+    const exit = "const {exit}=process;process.exit=()=>{process.exit=exit;throw new Error('late')}";
+    const server = await startServer({ nodeArgs: ['--import', `data:text/javascript,${exit}`] });
+    expect(await server.stop()).to.deep.equal({ code: 1, signal: null });
+    expect(server.logs.at(-1)).to.nested.include({ event: 'crashed', 'error.message': 'late' });
+  });
+
   it('exits with 1 when the port is in use, naming the port and the flag', async () => {
     const run1 = await run(
       '--listen',

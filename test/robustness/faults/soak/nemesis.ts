@@ -219,7 +219,8 @@ export class Nemesis {
       case 'drain_server': {
         const isAsked = fault.kind === 'drain_server';
         const end = await server.kill(isAsked ? 'SIGTERM' : 'SIGKILL');
-        if (isAsked) this.stage.check('L4', `a server that drained ended with ${end.code}`, end.code === 0);
+        const what = `a server that drained ended with ${end.code} after ${JSON.stringify(server.logs.at(-1))}`;
+        if (isAsked) this.stage.check('L4', what, end.code === 0);
         await over();
         return this.deployment.restart(fault.server);
       }
