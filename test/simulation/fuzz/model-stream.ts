@@ -246,6 +246,8 @@ export class ModelStream {
     // The client counts this lease as held, but the server does not.
     if (this.#givenBack.has(id)) this.#isHonest = false;
     else if (request.resource !== undefined) this.beliefs.granted(session.id, id, request.resource, token, untilMs);
+    // Close releases a lease whose grant is still on its way, so its client cannot rely on that lease.
+    if (this.isClosing) this.beliefs.over(session.id, id);
   }
 
   #resumed(session: ModelSession, id: number, { leases, push }: Resumed): void {

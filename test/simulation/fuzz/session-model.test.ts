@@ -34,12 +34,21 @@ describe('the model of the fuzzer', () => {
     const acquire = { say: 'acquire', name: 0, waitMs: 100, ttlMs: 1_000, id: 'next' } as const;
     model.said(stream, [client.frame(acquire), client.frame(acquire)], false);
     const release = (): void => model.said(stream, [client.frame({ say: 'release', of: 0, id: 'next' })], false);
-    return { model, stream, release };
+    const close = (): void => model.said(stream, [client.frame({ say: 'close', id: 'next' })], false);
+    return { model, stream, release, close };
   }
 
   it('ignores a grant that raced with its release', () => {
     const { model, stream, release } = asked();
     release();
+    stream.heard(grantOf(2, 1));
+    stream.heard(grantOf(3, 2));
+    expect(() => model.beliefs.check(0)).to.not.throw();
+  });
+
+  it('ignores a grant that raced with the close of its session', () => {
+    const { model, stream, close } = asked();
+    close();
     stream.heard(grantOf(2, 1));
     stream.heard(grantOf(3, 2));
     expect(() => model.beliefs.check(0)).to.not.throw();
